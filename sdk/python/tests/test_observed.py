@@ -1,0 +1,194 @@
+"""Attempts record what they read. Users see the decisions that follow, and can overrule them."""
+
+import json
+import re
+import shutil
+
+import pytest
+from conftest import program
+from project import Project
+
+import meson
+from meson.client import Client
+
+HEAD = """
+import glob, os, pathlib, shutil, subprocess
+import meson
+from meson import step, workflow
+OUT = pathlib.Path({outside!r})
+"""
+
+
+class User:
+    """Has a project, and a folder for data beside it."""
+
+    def __init__(self, folder, url):
+        self.project, self.outside = Project(folder / "project", url), folder / "outside"
+        self.name = re.sub(r"\W", "-", folder.name)
+        self.outside.mkdir()
+
+    def write(self, steps, body, options=""):
+        flow = f"@workflow(name={self.name!r}, {options})\ndef flow():\n    " + "\n    ".join(body)
+        self.project.write({"flow.py": steps})
+        steps = (self.project.folder / "flow.py").read_text()
+        self.project.write({"flow.py": f"{HEAD.format(outside=str(self.outside))}{steps}\n{flow}\n"})
+
+    def run(self, *flags, **variables):
+        """Returns the ended run."""
+        done = self.project.start("mesonctl", "run", "flow.py", "--wait", *flags, **variables)
+        self.printed = done.stdout + done.stderr
+        assert done.stdout, self.printed
+        return meson.Run(done.stdout.split()[0], Client())
+
+    def reused(self, *flags, **variables):
+        """Continues the last run. Returns the steps that it has reused."""
+        self.run("--from", "last", *flags, **variables)
+        return set(re.findall(r"^(\w+)(?: \(.*\))?: reused from", self.printed, re.MULTILINE))
+
+
+@pytest.fixture
+def user(cluster, bytecode, tmp_path, monkeypatch):
+    monkeypatch.setenv("MESON_URL", cluster.url)
+    return User(tmp_path, cluster.url)
+
+
+def test_edit_repeats_only_the_program_that_reads_the_file(user):
+    assert shutil.which("Rscript"), "install R"
+    scripts = {"a.py": "open('a.txt').read()", "b.sh": "cat b.txt", "c.R": "readLines('c.txt')"}
+    user.project.write({**scripts, **{f"{name}.txt": "1\n" for name in "abcd"}})
+    calls = ["meson.Script('a.py')()", "meson.Script(['sh', 'b.sh'])()", "meson.Script(['Rscript', 'c.R'])()", "d()"]
+    user.write("@step\ndef d():\n    open('d.txt').read()", ["with meson.parallel():", *(f"    {it}" for it in calls)])
+    user.run()
+    for name in "abcd":
+        user.project.write({f"{name}.txt": "2\n"})
+        assert user.reused() == {*"abcd"} - {name}, user.printed
+        assert f"{name}: not reused: file {name}.txt changed" in user.printed
+
+
+def test_user_overrules_the_judge(user):
+    steps = "".join(f"@step(cache={it == 'c'})\ndef {it}():\n    return {it!r} * 1\n" for it in "abc")
+    user.write(steps, ["a()", "b()", "c()"])
+    user.run()
+    # `last` is a run of this workflow.
+    user.project.run("mesonctl", "run", "--", "true")
+    assert user.reused("--repeat", "b") == {"a", "c"}
+    assert "b: not reused: you have asked to repeat it" in user.printed
+    assert user.reused("--repeat", "a", "--repeat", "c") == set()
+    user.write(steps.replace("* 1", "* 2"), ["a()", "b()", "c()"])
+    code = "from flow import flow; print(flow.with_options(from_run='last', reuse=['a', 'c']).submit().id)"
+    run = meson.Run(user.project.run("python", "-c", code)).wait(show=False)
+    assert [run[it].result for it in "abc"] == ["a", "bb", "c"]
+
+    def error(*flags):
+        return user.project.error("mesonctl", "run", "flow.py", "--from", "last", *flags)
+
+    assert 'no reusable step "x"\nhelp: name one of a, b, c' in error("--repeat", "x")
+    assert "both to be repeated and to be reused" in error("--repeat", "a", "--reuse", "a")
+
+
+def test_record_of_many_files_is_small_and_notices_each(user):
+    for number in range(2_000):
+        file = user.outside / f"{number % 50}/{number}"
+        file.parent.mkdir(exist_ok=True)
+        file.write_text("1")
+    user.write("@step\ndef total():\n    return sum(int(it.read_text()) for it in OUT.glob('*/*'))", ["return total()"])
+    user.run()
+    assert "total" in user.reused()
+    (user.outside / "49/1999").write_text("2")
+    assert user.run("--from", "last").result == 2_001
+    assert f"total: not reused: folder {user.outside}/ changed" in user.printed
+
+
+def test_warm_process_depends_on_its_earlier_reads(user):
+    steps = """
+    KNOWN = {}
+
+    @step(cache=True, warm=True)
+    def scale(number):
+        if not KNOWN:
+            KNOWN["factor"] = int(open("factor").read())
+        return number * KNOWN["factor"]
+    """
+    user.write(steps, ["return [scale(1), scale(2)]"], "dynamic=True, files=['factor']")
+    for factor in (1, 5):
+        user.project.write({"factor": str(factor)})
+        assert user.run().result == [factor, 2 * factor]
+
+
+def test_retry_repeats_outdated_steps_but_spares_checkpoints(user):
+    steps = """
+    @step
+    def load():
+        return (OUT / "rows").read_text()
+
+    @step(retries=0)
+    def train(rows):
+        if (OUT / "saves").exists():
+            (meson.checkpoint_dir() / "state").touch()
+            meson.checkpoint()
+        assert (OUT / "works").exists()
+        return rows
+    """
+    user.write(steps, ["return train(load())"])
+    (user.outside / "rows").write_text("old")
+    run = user.run()
+    (user.outside / "saves").touch()
+    (user.outside / "rows").write_text("new")
+    printed = user.project.start("mesonctl", "retry", run.id).stderr
+    assert f"load: repeated by the retry: file {user.outside}/rows changed" in printed
+    with pytest.raises(meson.RunFailed):
+        run.wait(show=False)
+    assert run["load"].result == "new"
+
+    (user.outside / "works").touch()
+    (user.outside / "rows").write_text("newest")
+    assert "step train would lose its checkpoint" in user.project.error("mesonctl", "retry", run.id)
+    assert run.retry("load").result == "newest"
+
+
+def test_retry_writes_again_only_what_a_cleanup_has_deleted(user):
+    steps = """
+    @step
+    def consume():
+        (OUT / "inbox").read_text()
+
+    @step
+    def archive():
+        (OUT / "inbox").unlink()
+
+    @step
+    def stage():
+        (OUT / "scratch").mkdir()
+        (OUT / "scratch/part").write_text("rows")
+
+    @step(retries=0)
+    def train():
+        assert (OUT / "works").exists()
+        return len(glob.glob(f"{OUT}/scratch/*"))
+
+    @step(cleanup=True)
+    def remove():
+        shutil.rmtree(OUT / "scratch", ignore_errors=True)
+    """
+    user.write(steps, ["consume()", "archive()", "stage()", "parts = train()", "remove()", "return parts"])
+    (user.outside / "inbox").touch()
+    run = user.run()
+    (user.outside / "works").touch()
+    assert run.retry().result == 1
+
+
+def test_no_value_of_a_variable_or_secret_is_stored(user, cluster):
+    steps = """
+    @step(cache=True, env={"KEY": meson.secret("observed-key")})
+    def look():
+        return os.path.exists(OUT / os.environ["KEY"]) + len(os.environ["PASSWORD"])
+    """
+    user.write(steps, ["look()"])
+    user.project.run("sh", "-c", f"echo key-that-is-secret | {program('mesonctl')} secret set observed-key")
+    run = user.run(PASSWORD="password-that-is-secret")
+    assert run.state == "succeeded", user.printed
+    user.project.run("mesonctl", "backup", user.outside / "backup")
+    stored = b"".join(it.read_bytes() for it in user.outside.rglob("*") if it.is_file())
+    assert run.id.encode() in stored
+    assert b"is-secret" not in stored
+    assert "is-secret" not in json.dumps(Client().get(f"/v1/runs/{run.id}/events"))
