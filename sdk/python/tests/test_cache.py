@@ -23,6 +23,13 @@ _FILES = {
         def plugin():
             return "plugin"
 
+        class Plugin:
+            def __init_subclass__(cls):
+                registry[cls.__name__] = cls
+
+        class Found(Plugin):
+            size = "found"
+
         class Model:
             def predict(self):
                 return "model"
@@ -38,7 +45,7 @@ _FILES = {
         def report():
             return prices.gross(1) + unused()
     ''',
-    "tools.py": "def helper():\n    return 'helper'\n\ndef unused():\n    return 'unused'\n",
+    "tools.py": "'Usage: a'\ndef helper():\n    return 'helper' + __doc__\n\ndef unused():\n    return 'unused'\n",
     "src/shop/__init__.py": "",
     "src/shop/prices.py": "def net(price):\n    return price - 10\n\ndef gross(price):\n    return price + 20\n",
     "src/shop/kinds/__init__.py": "",
@@ -70,6 +77,8 @@ _EDITS = [
     ("steps.py", "= 2,", "= 3,", True),
     ("steps.py", "NAMED = 1", "NAMED = 2", True),
     ("steps.py", '"plugin"', '"changed"', True),
+    ("steps.py", '"found"', '"changed"', True),
+    ("tools.py", "Usage: a", "Usage: b", True),
     ("steps.py", '"model"', '"changed"', True),
     ("tools.py", "'helper'", "'changed'", True),
     ("src/shop/prices.py", "- 10", "- 11", True),

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from .modules import Finder, Module
-from .syntax import Import, Statement, dotted
+from .syntax import Import, Statement, dotted, parse
 
 # With these, a statement can use any name of its module.
 _ANY_NAME = {"globals", "eval", "exec", "__import__"}
@@ -63,6 +63,8 @@ class Reach:
 
     def digest(self, module: Module) -> str:
         counted = [it.dump for it in module.statements if it in self.counted[module]]
+        if (module, "__doc__") in self.names and module.statements:
+            counted += [ast.dump(it) for it in (parse(module.source) or ())[:1]]
         content = "\n".join(counted).encode(errors="backslashreplace") if module.statements else module.source
         return hashlib.sha256(content).hexdigest()
 

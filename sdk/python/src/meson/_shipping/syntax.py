@@ -148,6 +148,8 @@ class Statement:
     def always_counts(self) -> bool:
         """Whether it can have another effect than binding its names."""
         node = self.node
+        if isinstance(node, ast.ClassDef) and _registers_subclasses(node):
+            return True
         if isinstance(node, Definition):
             return not self.is_step and not all({*dotted(it)[-1:]} & _PURE for it in node.decorator_list)
         if isinstance(node, (ast.Assign, ast.AnnAssign)):
@@ -208,6 +210,13 @@ class Statement:
         return found
 
 
+def _registers_subclasses(node: ast.ClassDef) -> bool:
+    """Returns whether code of a class runs for each of its subclasses."""
+    metaclasses = [dotted(it.value)[-1:] for it in node.keywords if it.arg == "metaclass"]
+    has_hook = any(getattr(it, "name", "") == "__init_subclass__" for it in node.body)
+    return has_hook or any(it != ("ABCMeta",) for it in metaclasses)
+
+
 def _chain(node: ast.AST) -> tuple[str, ...]:
     if isinstance(node, ast.Attribute):
         start = _chain(node.value)
@@ -235,6 +244,11 @@ def statements(body: list[ast.stmt], package: str, is_script: bool) -> list[Stat
     imports = [it for node in nodes if isinstance(node, (ast.Import, ast.ImportFrom)) for it in _imports(node)]
     own = {it.binds for it in imports if it.module == "meson"}
     own |= {"step", "workflow"} if "*" in own else set()
+    for node in nodes:
+        # A shared decorator, like `on_gpu = step(resources=...)`.
+        if isinstance(node, ast.Assign) and isinstance(node.value, ast.Call) and not node.value.args:
+            names = dotted(node.value)
+            own |= bound_names(node) if names[-1:] == ("step",) and names[0] in own else set()
     return [Statement(node, package, own) for node in nodes]
 
 
