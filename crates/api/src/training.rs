@@ -45,6 +45,7 @@ pub(crate) async fn save(
             checkpoint,
             score,
             logged,
+            reads,
         },
     ) = (task_id(&task)?, body.into_inner());
     let number = |text: String| {
@@ -78,7 +79,7 @@ pub(crate) async fn save(
     }
     let saved = state
         .engine
-        .save_training(task, folder, score, logged)
+        .save_training(task, folder, score, logged, reads)
         .await?;
     // Otherwise the executor repeats its request.
     if let Some((number, digest, bytes)) = stored

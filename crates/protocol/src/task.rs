@@ -235,6 +235,10 @@ pub struct SaveTraining {
     /// The steps and the values of its metric since the last request. Without it, each checkpoint is an epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged: Option<Vec<LoggedScore>>,
+    /// With a checkpoint: what the attempt has read up to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub reads: Option<Box<meson_core::run::Reads>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

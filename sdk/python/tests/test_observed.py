@@ -66,7 +66,10 @@ def test_edit_repeats_only_the_program_that_reads_the_file(user):
 
 
 def test_user_overrules_the_judge(user):
-    steps = "".join(f"@step(cache={it == 'c'})\ndef {it}():\n    return {it!r} * 1\n" for it in "abc")
+    steps = "plain = step(retries=0)\n"
+    steps += "".join(
+        f"@{'step(cache=True)' if it == 'c' else 'plain'}\ndef {it}():\n    return {it!r} * 1\n" for it in "abc"
+    )
     user.write(steps, ["a()", "b()", "c()"])
     user.run()
     # `last` is a run of this workflow.
@@ -113,6 +116,48 @@ def test_warm_process_depends_on_its_earlier_reads(user):
     for factor in (1, 5):
         user.project.write({"factor": str(factor)})
         assert user.run().result == [factor, 2 * factor]
+
+
+def test_warm_process_ends_when_its_outside_data_changes(user):
+    steps = """
+    KNOWN = {}
+
+    @step(warm=True)
+    def score():
+        if not KNOWN:
+            os.symlink(OUT, "linked")
+            KNOWN["model"] = open("linked/model").read()
+        return KNOWN["model"]
+    """
+    user.write(steps, ["return score()"])
+    for model in ("old", "newer"):
+        (user.outside / "model").write_text(model)
+        assert user.run().result == model
+
+
+def test_checkpoint_remembers_the_data_of_a_cancelled_attempt(user):
+    steps = """
+    @step
+    def train():
+        state = meson.checkpoint_dir() / "state"
+        if not state.exists():
+            state.write_text((OUT / "first").read_text())
+            meson.checkpoint()
+            subprocess.run(f"touch {OUT}/saved; until [ -e {OUT}/go ]; do sleep 0.05; done", shell=True)
+        return state.read_text()
+    """
+    user.write(steps, ["return train()"])
+    (user.outside / "first").write_text("old")
+    cancelled = meson.Run(user.project.run("mesonctl", "run", "flow.py"))
+    while not (user.outside / "saved").exists():
+        assert cancelled.state in ("queued", "running")
+    user.project.run("mesonctl", "cancel", cancelled.id)
+    user.project.start("mesonctl", "status", cancelled.id, "--watch")
+    (user.outside / "go").touch()
+    resumed = user.run("--from", cancelled.id)
+    assert "continued from checkpoint 1" in user.printed
+    (user.outside / "first").write_text("newer")
+    assert [user.run("--from", it.id).result for it in (cancelled, resumed)] == ["newer", "newer"]
 
 
 def test_retry_repeats_outdated_steps_but_spares_checkpoints(user):

@@ -150,7 +150,7 @@ impl<'a> Tasks<'a> {
         let folder = (epoch < self.epochs).then_some((epoch, folder));
         let score = task.path.0.last().map(|it| Score(loss(*it, epoch).into()));
         let send = async |engine: Engine, (task, folder, score)| {
-            engine.save_training(task, folder, score, None).await
+            engine.save_training(task, folder, score, None, None).await
         };
         loop {
             let is_stale = self.later_attempts(task).next().is_some();

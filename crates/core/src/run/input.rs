@@ -107,6 +107,9 @@ pub enum Input {
         /// What a trial has logged since its last report. `None`: only `score` is known, and each checkpoint is an epoch.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         logged: Option<Vec<Logged>>,
+        /// What the checkpoint depends on. A lost or cancelled attempt reports nothing later.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reads: Option<Box<Reads>>,
     },
     /// From a dynamic function, or from a step that it has called.
     Dynamic {

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The limit for each list of a record.
 pub const MAX_ENTRIES: usize = 200;
+/// The limit for [`Reads::outside`].
+pub const MAX_OUTSIDE: usize = 1_000;
 
 /// Paths, each of which stands for itself and for all below it. The empty path stands for everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,11 +122,38 @@ impl Reads {
         self.variables.insert(Self::ALL.to_owned());
     }
 
+    /// Adds the outside data and the variables of the checkpoint that this attempt has continued. Its own stamps come first.
+    #[must_use]
+    pub fn after(mut self, checkpoint: Option<Self>) -> Self {
+        let saved = checkpoint.unwrap_or_default();
+        self.variables.extend(saved.variables);
+        self.parameters.extend(saved.parameters);
+        self.outside = saved.outside.into_iter().chain(self.outside).collect();
+        self.packages = saved.packages.into_iter().chain(self.packages).collect();
+        if self.outside.len() > MAX_OUTSIDE {
+            self.outside.clear();
+            self.add_unlisted_data();
+        }
+        self
+    }
+
     /// Adds outside data that no comparison finds unchanged.
     pub fn add_unlisted_data(&mut self) {
         self.add_unseen_program();
         let name = "(one that Meson could not list)".to_owned();
         self.outside.insert(name, String::new());
+    }
+
+    /// Returns all paths and names that the step has chosen.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let paths = [&self.files, &self.probed, &self.removed]
+            .into_iter()
+            .flat_map(Paths::iter);
+        let sets = [&self.parameters, &self.variables, &self.written]
+            .into_iter()
+            .flatten();
+        let stamped = self.outside.keys().chain(self.packages.keys());
+        paths.chain(sets.chain(stamped).map(String::as_str))
     }
 
     /// Returns a wider record that has no path or name of this one.

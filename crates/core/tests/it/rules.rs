@@ -154,6 +154,7 @@ fn halving_matches_the_examples() {
                 folder: saves.then_some((epoch, folder)),
                 score: Some(score),
                 logged: Some(vec![(epoch.into(), score)]),
+                reads: None,
             });
         }
         assert_eq!(json!(order), it["order"], "{it}");

@@ -41,6 +41,7 @@ impl World {
             folder: Some((number, folder)),
             score: score.map(Score),
             logged: None,
+            reads: None,
         })
     }
 

@@ -88,6 +88,7 @@ impl Engine {
         folder: Option<(u32, SavedFolder)>,
         score: Option<Score>,
         logged: Option<Vec<Logged>>,
+        reads: Option<Box<meson_core::run::Reads>>,
     ) -> Result<TrainingState, EngineError> {
         let key = ShardKey::run(&task.run);
         self.node.require(ClusterVersion::TRAINING).await?;
@@ -99,6 +100,7 @@ impl Engine {
                     folder,
                     score,
                     logged,
+                    reads,
                 },
             )
             .await

@@ -43,6 +43,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use meson_core::run::judge::Work;
 use meson_core::run::{ResultKey, limits};
 use meson_protocol::moments::Moment;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
@@ -59,7 +60,7 @@ use crate::attempt::changes::{Changes, WRITTEN};
 use crate::attempt::layout::Layout;
 use crate::attempt::outcome::Outcome;
 use crate::attempt::progress::{ProgressFile, READ_EVERY};
-use crate::attempt::reads::Watcher;
+use crate::attempt::reads::{Setting, Watcher};
 use crate::attempt::render::LocalArtifacts;
 use crate::attempt::runner::{EndCause, EventSender, RunResult, StopSignal};
 use crate::client::coordinators::{Clients, Coordinators};
@@ -282,8 +283,10 @@ impl Attempt<'_> {
             log.hide(secrets.masker());
         }
         let setting = observing::setting(self);
-        let mut outcome = self.run_prepared(&provided, &secrets, stop).await;
-        outcome.result().reads = observing::end(self, &secrets, setting).await.map(Box::new);
+        let mut outcome = self.run_prepared(&provided, &secrets, &setting, stop).await;
+        outcome.result().reads = observing::reads(self, &secrets.masker(), setting, Work::Result)
+            .await
+            .map(Box::new);
         if let Outcome::Completed(result) = &mut outcome
             && self.payload.spec.files.is_some()
         {
@@ -308,6 +311,7 @@ impl Attempt<'_> {
         &self,
         provided: &Provided,
         secrets: &Secrets,
+        setting: &Setting,
         stop: &mut StopSignal,
     ) -> Outcome {
         let limit = self.payload.spec.timeout.unwrap_or_default();
@@ -326,7 +330,7 @@ impl Attempt<'_> {
         }
         // No note from before the start is the reason of a failure.
         self.logs.stderr.clear_tail();
-        let training = Training::new(self, secrets.masker(), provided.curves.clone());
+        let training = Training::new(self, secrets.masker(), provided.curves.clone(), setting);
         let (training, mut stop_process) = match training {
             Ok(training) => training,
             Err(failure) => return Outcome::failed(failure),

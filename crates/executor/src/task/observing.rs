@@ -6,18 +6,29 @@ use std::time::UNIX_EPOCH;
 
 use meson_core::definition::IN_IMAGE;
 use meson_core::expression::Piece;
+use meson_core::run::judge::Work;
 use meson_core::run::{LaunchKind, LaunchSpec, Reads};
 use meson_core::units::Timestamp;
 
 use super::Attempt;
+use crate::attempt::masking::Masker;
 use crate::attempt::reads::Setting;
 use crate::failure::TaskFailure;
 use crate::runtimes::reuse::files::Keeps;
-use crate::setup::secrets::Secrets;
 use crate::setup::storage::{blocking, now};
 
 /// `is_unpacked`: the working directory is not that of the last attempt.
 pub(super) async fn begin(attempt: &Attempt<'_>, is_unpacked: bool) -> Result<(), TaskFailure> {
+    let is_of_other_run = attempt
+        .files
+        .observation()
+        .enter(&attempt.payload.spec.task.run);
+    if let Some(home) = attempt.home.filter(|_| is_of_other_run) {
+        let files = Arc::clone(attempt.files);
+        if blocking(move || files.observation().forget_if_outdated(&files.layout)).await? {
+            home.end_process();
+        }
+    }
     let is_watched = attempt.files.keeps == Keeps::Process && !is_unpacked;
     if attempt.payload.bundle.is_none() || is_watched {
         return Ok(());
@@ -65,22 +76,23 @@ pub(super) fn setting(attempt: &Attempt<'_>) -> Setting {
     }
 }
 
-/// Returns the record of an attempt whose processes have ended, or wait for the next one.
-pub(super) async fn end(
+/// Returns the record for a checkpoint, or for the end of the attempt.
+pub(super) async fn reads(
     attempt: &Attempt<'_>,
-    secrets: &Secrets,
+    secrets: &Masker,
     setting: Setting,
+    work: Work,
 ) -> Option<Reads> {
     let (files, spec) = (Arc::clone(attempt.files), &attempt.payload.spec);
-    let is_quick = files.observation().is_unchanged(&files.layout);
-    let read = move || files.observation().reads(&files.layout, &setting);
+    let is_quick = work == Work::Result && files.observation().is_unchanged(&files.layout);
+    let read = move || files.observation().reads(&files.layout, &setting, work);
     let mut reads = match is_quick {
         true => read(),
         false => blocking(read).await.ok()?,
     };
     // The key of the step has these.
     reads.variables.retain(|it| !spec.env.contains_key(it));
-    if spec.uses_secrets && secrets.are_in_value(&serde_json::to_value(&reads).ok()?) {
+    if spec.uses_secrets && reads.names().any(|it| secrets.mask(it) != it) {
         return Some(reads.without_names());
     }
     Some(reads)

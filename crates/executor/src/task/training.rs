@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use meson_core::run::judge::Work;
 use meson_protocol::moments::Moment;
 use meson_protocol::task::SaveTraining;
 use tokio::sync::{Mutex, watch};
@@ -21,12 +22,14 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::checkpoints::{Snapshot, tell};
+use super::observing;
 use super::watchdog::Watchdog;
 use super::{Attempt, notice};
 use crate::attempt::changes::CREATED;
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::{NOTICE_FOLLOWS, SAVE};
 use crate::attempt::masking::Masker;
+use crate::attempt::reads::Setting;
 use crate::attempt::runner::{DEFAULT_GRACE, Stop, StopSignal};
 use crate::failure::TaskFailure;
 use crate::setup::storage::{blocking, now};
@@ -70,6 +73,8 @@ pub(super) enum Interruption {
 
 pub(super) struct Training<'a> {
     attempt: &'a Attempt<'a>,
+    setting: &'a Setting,
+    masker: Masker,
     folder: Arc<Folder>,
     metrics: Arc<Mutex<Metrics>>,
     watchdog: Watchdog<'a>,
@@ -91,6 +96,7 @@ impl<'a> Training<'a> {
         attempt: &'a Attempt<'a>,
         masker: Masker,
         curves: SavedCurves,
+        setting: &'a Setting,
     ) -> Result<(Self, StopSignal), TaskFailure> {
         let folder = Folder::open(&attempt.layout.training()).map(Arc::new);
         let folder = folder.map_err(|error| {
@@ -101,7 +107,7 @@ impl<'a> Training<'a> {
             Arc::clone(&folder),
             attempt.layout,
             attempt.logs,
-            masker,
+            masker.clone(),
             now(),
             curves,
             attempt.payload.spec.metric.clone(),
@@ -109,6 +115,8 @@ impl<'a> Training<'a> {
         let (stop, signal) = StopSignal::new();
         let training = Self {
             attempt,
+            setting,
+            masker,
             folder,
             metrics: Arc::new(Mutex::new(metrics)),
             watchdog,
@@ -387,10 +395,13 @@ impl<'a> Training<'a> {
             // The curves reach the checkpoint, even if the agent is lost right after it.
             self.update_metrics().await;
             let commit = async {
-                let (curves, scores) = {
+                let (curves, mut scores) = {
                     let mut metrics = self.metrics.lock().await;
                     (metrics.save(), metrics.take_scores())
                 };
+                let (setting, work) = (self.setting.clone(), Work::Checkpoint);
+                let reads = observing::reads(self.attempt, &self.masker, setting, work).await;
+                scores.reads = reads.map(Box::new);
                 snapshot?
                     .commit(coordinators, committed + 1, scores, curves, || {
                         self.watchdog.set_saving(false)

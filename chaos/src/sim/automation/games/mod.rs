@@ -129,7 +129,7 @@ impl Simulated<'_> {
         );
         let request = (puppet.task.clone(), Some(folder), Some(logged));
         let send = async |engine: Engine, (task, folder, logged)| {
-            engine.save_training(task, folder, None, logged).await
+            engine.save_training(task, folder, None, logged, None).await
         };
         loop {
             let (state, _) = self.users.request(request.clone(), send).await;

@@ -261,7 +261,7 @@ impl Transition<'_> {
             });
         }
         self.measure(instance, &record, outcome, usage);
-        self.observe(instance, reads);
+        self.observe_end(instance, outcome, reads);
         if self.end_paused_trial(instance) || self.end_without_result(instance, &record, outcome) {
             return Ok(());
         }

@@ -249,8 +249,12 @@ impl Transition<'_> {
                 folder,
                 score,
                 logged,
+                reads,
             } => {
                 self.check(instance, *attempt)?;
+                if let Some(reads) = reads.as_deref().filter(|_| *rank == 0) {
+                    self.observe_checkpoint(instance, *attempt, reads);
+                }
                 self.saved(
                     instance,
                     *attempt,

@@ -1,13 +1,49 @@
-//! Stores what attempts have read, in the form that [`reads_of`](crate::run::reads_of) describes.
+//! Stores what attempts have read, in the form that [`reads_of`] describes.
 
 use super::Transition;
-use crate::ids::{Instance, IterPath};
+use crate::ids::{Attempt, Instance, IterPath};
 use crate::run::event::RunEvent;
+use crate::run::input::Outcome;
 use crate::run::reads::Reads;
-use crate::run::record::StepState;
-use crate::run::state::{stored_reads, summary};
+use crate::run::record::{StepPhase, StepState};
+use crate::run::state::{reads_of, stored_reads, summary};
 
 impl Transition<'_> {
+    pub(super) fn observe_checkpoint(
+        &mut self,
+        instance: &Instance,
+        attempt: Attempt,
+        reads: &Reads,
+    ) {
+        let record = self.step_record(instance);
+        if record.is_some_and(|it| it.attempt == attempt && it.phase == StepPhase::Attempt) {
+            let all = reads.clone().after(self.reads_of_checkpoint(instance));
+            self.observe(instance, Some(&all));
+        }
+    }
+
+    /// What a failed attempt has read after its last checkpoint is lost with its work.
+    pub(super) fn observe_end(
+        &mut self,
+        instance: &Instance,
+        outcome: &Outcome,
+        reads: Option<&Reads>,
+    ) {
+        match (self.reads_of_checkpoint(instance), outcome) {
+            (None, _) => self.observe(instance, reads),
+            (saved, Outcome::Succeeded { .. }) => {
+                let all = reads.cloned().unwrap_or_else(Reads::unknown).after(saved);
+                self.observe(instance, Some(&all));
+            }
+            _ => {}
+        }
+    }
+
+    fn reads_of_checkpoint(&self, instance: &Instance) -> Option<Reads> {
+        let has_checkpoint = !self.training(instance).folders.is_empty();
+        has_checkpoint.then(|| reads_of(&self.records, instance))?
+    }
+
     /// Must be called before the step ends. `None`: the attempt was not observed.
     pub(super) fn observe(&mut self, instance: &Instance, reads: Option<&Reads>) {
         let step = Instance::new(instance.node, IterPath::default());

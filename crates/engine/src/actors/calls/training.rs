@@ -25,6 +25,8 @@ shard_call! {
         pub(crate) score: Option<Score>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub(crate) logged: Option<Vec<Logged>>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub(crate) reads: Option<Box<meson_core::run::Reads>>,
     } -> TrainingState as Training;
 }
 
@@ -37,6 +39,7 @@ impl ShardCall<ActorLeader> for Save {
             folder,
             score,
             logged,
+            reads,
         } = self;
         let has_version = allows(&leader.shard, ClusterVersion::CURVE_SEARCH).await;
         let logged = logged.filter(|_| has_version);
@@ -90,6 +93,7 @@ impl ShardCall<ActorLeader> for Save {
                     folder,
                     score,
                     logged,
+                    reads,
                 },
             };
             let run = task.run.clone();

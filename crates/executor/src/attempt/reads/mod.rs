@@ -8,6 +8,8 @@ mod python;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use meson_core::ids::RunId;
+use meson_core::run::judge::Work;
 use meson_core::run::reads::{Paths, Reads};
 use meson_core::units::Timestamp;
 
@@ -16,7 +18,7 @@ use self::python::Report;
 use super::layout::Layout;
 
 /// What the executor knows about an attempt without observing it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Setting {
     /// Whether the program of the step is Python.
     pub is_python: bool,
@@ -34,6 +36,9 @@ pub struct Setting {
 pub struct Observation {
     opened: opened::Opened,
     report: Report,
+    of_checkpoints: Report,
+    /// The run of the last attempt.
+    run: Option<RunId>,
 }
 
 impl Observation {
@@ -44,15 +49,35 @@ impl Observation {
 
     /// Returns whether [`Self::reads`] needs next to no time.
     pub fn is_unchanged(&self, layout: &Layout) -> bool {
-        self.report.is_current(&layout.reads())
+        self.report.is_current(&layout.reads()) && !self.report.has_own_changes()
+    }
+
+    /// Returns whether an earlier attempt was of another run.
+    pub fn enter(&mut self, run: &RunId) -> bool {
+        self.run.replace(run.clone()).is_some_and(|it| it != *run)
+    }
+
+    /// Returns whether outside data has changed that the process may remember. The caller must then end the process.
+    pub fn forget_if_outdated(&mut self, layout: &Layout) -> bool {
+        let is_outdated = self.report.is_outdated();
+        if is_outdated {
+            (self.report, self.of_checkpoints) = Default::default();
+            let _ = std::fs::remove_file(layout.reads());
+        }
+        is_outdated
     }
 
     /// Returns the record up to now.
-    pub fn reads(&mut self, layout: &Layout, setting: &Setting) -> Reads {
-        self.report.update(&layout.reads(), setting);
-        let mut reads = self.report.reads.clone();
+    pub fn reads(&mut self, layout: &Layout, setting: &Setting, work: Work) -> Reads {
+        self.of_checkpoints.is_for_checkpoint = true;
+        let report = match work {
+            Work::Result => &mut self.report,
+            Work::Checkpoint => &mut self.of_checkpoints,
+        };
+        report.update(&layout.reads(), setting);
+        let mut reads = report.reads();
         reads.files = self.opened.paths();
-        if !(setting.is_python && self.report.has_begun) || setting.is_partial {
+        if !(setting.is_python && report.has_begun) || setting.is_partial {
             reads.add_unseen_program();
         }
         if setting.is_partial {

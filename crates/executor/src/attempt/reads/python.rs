@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
-use meson_core::run::reads::{MAX_ENTRIES, Reads};
+use meson_core::run::judge::Stamp;
+use meson_core::run::reads::{MAX_ENTRIES, MAX_OUTSIDE, Reads};
 use meson_protocol::files::open_file;
 use meson_protocol::{shell, stamps};
 
@@ -15,11 +16,17 @@ const MAX_BYTES: u64 = 64 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    pub(super) reads: Reads,
+    reads: Reads,
     /// Whether a process has reported at all.
     pub(super) has_begun: bool,
     /// The bytes that were read.
     offset: u64,
+    /// The entries of outside data that the step has changed itself.
+    own: BTreeSet<String>,
+    /// Its changes up to now.
+    changed: BTreeSet<String>,
+    /// Whether only the content of files counts, as for a checkpoint. A training also probes and lists the places of its outputs.
+    pub(super) is_for_checkpoint: bool,
 }
 
 impl Report {
@@ -72,7 +79,8 @@ impl Report {
             self.reads
                 .written
                 .extend(left.take(room).map(str::to_owned));
-            self.add_outside(&read, &probed, &changed, setting);
+            self.changed.extend(changed.into_iter().map(str::to_owned));
+            self.add_outside(&read, &probed, setting);
             for path in packages {
                 let stamp = stamps::of(path).map(|it| it.text).unwrap_or_default();
                 self.reads.packages.entry(path.to_owned()).or_insert(stamp);
@@ -87,16 +95,10 @@ impl Report {
         }
         file.seek(SeekFrom::Start(self.offset))?;
         self.offset += file.take(MAX_BYTES).read_to_end(&mut bytes)? as u64;
-        String::from_utf8(bytes).map_err(io::Error::other)
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    fn add_outside(
-        &mut self,
-        read: &BTreeSet<&str>,
-        probed: &BTreeSet<&str>,
-        changed: &BTreeSet<&str>,
-        setting: &Setting,
-    ) {
+    fn add_outside(&mut self, read: &BTreeSet<&str>, probed: &BTreeSet<&str>, setting: &Setting) {
         let trees = Vec::from_iter(read.iter().filter_map(|it| it.strip_suffix("**")));
         let is_in_tree = |path: &str| {
             let mut around = trees
@@ -106,31 +108,59 @@ impl Report {
         };
         let mut paths = Vec::from_iter(read.union(probed).copied());
         paths.retain(|it| !is_in_tree(it) && !self.reads.outside.contains_key(*it));
-        if self.reads.outside.len() + paths.len() > 5 * MAX_ENTRIES {
+        if self.is_for_checkpoint {
+            paths.retain(|it| read.contains(it) && !it.ends_with('/'));
+        }
+        // The path of an entry that is not UTF-8 is lost.
+        let is_lost =
+            |path: &&str| read.contains(path) && path.contains(char::REPLACEMENT_CHARACTER);
+        if self.reads.outside.len() + paths.len() > MAX_OUTSIDE || paths.iter().any(is_lost) {
             return self.reads.add_unlisted_data();
         }
         for path in paths {
-            // A folder also changes with what the step writes in it.
-            let start = path.trim_end_matches("**");
-            let next = changed.range(start..).next();
-            let is_own = next
-                .is_some_and(|it| *it == path || (start.ends_with('/') && it.starts_with(start)));
-            let stamp = match stamps::of(path) {
-                // A temporary file. One that the step has only read and deleted may come again.
-                Some(it) if is_own && it.changed_at.is_none() => continue,
-                // Another program has changed it during the attempt, perhaps after the read.
-                Some(it)
-                    if !is_own
-                        && read.contains(path)
-                        && it.changed_at > Some(setting.started_at) =>
-                {
-                    None
-                }
-                found => found.map(|it| it.text),
-            };
+            // Another program may have changed it during the attempt, and after the read.
+            let is_late =
+                |it: &Stamp| read.contains(path) && it.changed_at > Some(setting.started_at);
+            let stamp = stamps::of(path).filter(|it| !is_late(it)).map(|it| it.text);
             self.reads
                 .outside
                 .insert(path.to_owned(), stamp.unwrap_or_default());
         }
+        // A folder also changes with what the step writes in it.
+        let is_own = |path: &&String| {
+            let start = path.trim_end_matches("**");
+            let next = self.changed.range(start.to_owned()..).next();
+            next.is_some_and(|it| it == *path || (start.ends_with('/') && it.starts_with(start)))
+        };
+        self.own = self.reads.outside.keys().filter(is_own).cloned().collect();
+    }
+
+    /// Returns the record, with the present stamps of what the step has changed itself.
+    pub(super) fn reads(&self) -> Reads {
+        let mut reads = self.reads.clone();
+        for path in &self.own {
+            match stamps::of(path) {
+                // A temporary file is no input, and a checkpoint is older than the last write.
+                Some(it) if it.changed_at.is_some() && !self.is_for_checkpoint => {
+                    reads.outside.insert(path.clone(), it.text)
+                }
+                _ => reads.outside.remove(path),
+            };
+        }
+        reads
+    }
+
+    /// Returns whether outside data has changed since its read.
+    pub(super) fn is_outdated(&self) -> bool {
+        let mut foreign = self
+            .reads
+            .outside
+            .iter()
+            .filter(|it| !self.own.contains(it.0));
+        foreign.any(|(path, then)| stamps::of(path).is_none_or(|it| it.text != *then))
+    }
+
+    pub(super) fn has_own_changes(&self) -> bool {
+        !self.own.is_empty()
     }
 }

@@ -98,7 +98,7 @@ impl Reuse {
             self.idle.add(home.key, home, bytes, last);
             return true;
         }
-        drop(lock(&home.process).take());
+        home.end_process();
         if let Err(error) = home.files.rename(task.root()) {
             tracing::debug!(%error, "cannot keep the folder of a warm process");
         }
@@ -142,6 +142,10 @@ impl Home {
             bytes: 0,
             was_quiet: false,
         })
+    }
+
+    pub fn end_process(&self) {
+        drop(lock(&self.process).take());
     }
 
     pub fn keep_process(&self, process: WarmProcess) {

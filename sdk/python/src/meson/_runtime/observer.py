@@ -90,7 +90,7 @@ class Observer:
                 self._write(entry)
 
     def note_path(self, kind: str, given: Any, end: str = "") -> None:
-        """`end` is `/` for a listing."""
+        """`end` is `/` for a listing, and `/**` for all files below a folder."""
         try:
             path = os.fsdecode(given)
             if not path.startswith("/") or "/." in path or "//" in path or path.endswith("/"):
@@ -132,10 +132,13 @@ class Observer:
         if flags & _WRITES and not _is_import(sys._getframe(1)):
             self.note_path("w" if flags & (os.O_TRUNC | os.O_EXCL) else "a", path)
 
-    def _connected(self, database: Any) -> None:
-        if database != ":memory:":
-            self.note_path("r", database)
-            self.note_path("a", database)
+    def _linked(self, source: Any, link: Any, *folders: int) -> None:
+        """Reads through a link do not name the real path."""
+        target = os.path.join(os.path.dirname(os.fsdecode(link)), os.fsdecode(source))
+        if os.path.isdir(target):
+            self.note_path("r", target, "/**")
+        elif os.path.exists(target):
+            self.note_path("r", target)
 
     def _listed(self, path: Any) -> None:
         if not _is_import(sys._getframe(1)):
@@ -168,7 +171,7 @@ class Observer:
             "open": self._opened,
             "exec": self._executed,
             "import": lambda name, extension, *_: self._loaded(extension or ""),
-            "sqlite3.connect": self._connected,
+            "os.symlink": self._linked,
             "os.link": lambda source, *_: self.note_path("r", source),
             "os.mkdir": lambda path, *_: self.note_path("a", path),
             "os.rename": self._renamed,
