@@ -127,6 +127,9 @@ class Observer:
                 self.note(f"f{path[start:]}" if start else f"r{path}/**")
 
     def _opened(self, path: Any, mode: Any, flags: int) -> None:
+        # Most reads of a large data set end here.
+        if not flags & _WRITES and isinstance(path, str) and path.startswith(self._trees) and "/." not in path:
+            return
         if not flags & os.O_WRONLY and not flags & (os.O_TRUNC | os.O_EXCL) and not _is_import(sys._getframe(1)):
             self.note_path("r", path)
         if flags & _WRITES and not _is_import(sys._getframe(1)):
