@@ -183,9 +183,10 @@ def test_dynamic_call_notices_changed_and_removed_calls(project):
     loop = Loop(project, code)
     first = loop.run()
     loop.edit('"clean"', '"cleaner"')
-    assert loop.run("--from", first.id).result == "cleaner"
+    second = loop.run("--from", first.id)
+    assert second.result == "cleaner"
     loop.edit('"cleaner", ', "")
-    loop.run("--from", first.id)
+    loop.run("--from", second.id)
     assert "table (1 of 2): not reused: earlier step table changed" in loop.printed
 
 

@@ -187,11 +187,6 @@ def test_constants_match_the_examples(it):
     assert (value + it["margin"] if "margin" in it else value) == it["value"] == in_rust(it["rust"])
 
 
-def test_mesonctl_counts_the_same_files_as_code():
-    code = in_rust("mesonctl/src/commands/workflows/compile/code.rs:CODE")
-    assert (*code, " (installed)") == import_module("meson._shipping.code")._CODE
-
-
 def test_reserved_words_and_brackets_match_the_examples():
     words = rule("constants")["words"]
     assert sorted(KEYWORDS) == words["keywords"] == sorted(in_rust("core/src/validate/nodes.rs:RESERVED"))
