@@ -110,8 +110,9 @@ async fn attempt(users: &Users, process: Execution, body: &[Statement]) -> Resul
     let (mut journal, mut next, task) =
         (Journal::default(), Exchange::default(), &process.spec.task);
     while let Some(page) = Box::pin(exchange(users, &process, next)).await? {
+        let mut undone = page.undone.into_iter().flatten();
         for (entry, result) in page.entries {
-            journal.add(entry, result);
+            journal.add(entry, result, &mut undone);
         }
         next = Exchange {
             seen: journal.seen,
@@ -187,10 +188,12 @@ fn request_for(journal: &Journal, call: &program::Call) -> Result<Request> {
         journal.calls.len() as u32,
         fingerprint(call.site, call.argument),
     );
-    let sources =
-        journal.calls.iter().map(|it| it.id).filter(|it| {
-            call.is_in_handler && journal.states[it] == State::Returned(call.argument)
-        });
+    // No call has returned the number of the site, so Python reports the first call as its source.
+    let sources = journal
+        .calls
+        .first()
+        .filter(|_| call.cleans_up)
+        .map(|it| it.id);
     Ok(Request::Start {
         number,
         arguments: fields(json!({ "site": call.site.number, "value": call.argument })),
@@ -200,7 +203,7 @@ fn request_for(journal: &Journal, call: &program::Call) -> Result<Request> {
             fingerprint,
             place: String::new(),
             is_in_handler: call.is_in_handler,
-            releases: sources.collect(),
+            releases: Vec::from_iter(sources),
             is_guarded: true,
         },
     })

@@ -1,6 +1,6 @@
 //! What the stand-in for a dynamic function knows of its run, like `meson._dynamic.journal` in Python.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::run::calls::CallResult;
 use meson_core::run::journal::{Call, CallId, Entry};
@@ -20,7 +20,13 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    pub(super) fn add(&mut self, entry: Entry, result: Option<CallResult>) {
+    /// `undone` has an item for each retry in the page.
+    pub(super) fn add(
+        &mut self,
+        entry: Entry,
+        result: Option<CallResult>,
+        undone: &mut impl Iterator<Item = BTreeSet<CallId>>,
+    ) {
         self.seen += 1;
         match entry {
             Entry::Defined { key, .. } => self.callees.push(key),
@@ -40,7 +46,7 @@ impl Journal {
                 };
                 self.states.insert(id, state);
             }
-            Entry::Retried { from } => self.retry(from),
+            Entry::Retried { from } => self.retry(from, &undone.next().unwrap_or_default()),
             Entry::Cancelled => self
                 .states
                 .values_mut()
@@ -56,9 +62,8 @@ impl Journal {
         equal.map_or(CallId(callee, next as u32), |it| it.id)
     }
 
-    fn retry(&mut self, from: Option<String>) {
-        let current = std::mem::take(&mut self.calls);
-        let mut calls = current.clone();
+    fn retry(&mut self, from: Option<String>, undone: &BTreeSet<CallId>) {
+        let mut calls = std::mem::take(&mut self.calls);
         calls.append(&mut self.earlier);
         if let Some(step) = from {
             let first = calls
@@ -66,22 +71,7 @@ impl Journal {
                 .position(|it| self.callees[it.id.0 as usize] == step);
             calls.truncate(first.unwrap_or_default());
         }
-        let (mut released, mut repeated) = (Vec::new(), 0);
-        for (at, call) in current.iter().enumerate() {
-            let has_succeeded = matches!(self.states[&call.id], State::Returned(_));
-            let is_last = current[at..].iter().all(|it| it.is_in_handler);
-            let is_needed = current[..repeated]
-                .iter()
-                .any(|it| call.releases.contains(&it.id));
-            if has_succeeded && (is_last || is_needed) {
-                released.push(call.id);
-                released.extend(&call.releases);
-            }
-            if at >= calls.len() || !has_succeeded {
-                repeated = at;
-            }
-        }
-        calls.retain(|it| !released.contains(&it.id));
+        calls.retain(|it| !undone.contains(&it.id));
         self.earlier = calls;
     }
 }
