@@ -236,7 +236,7 @@ impl LoadedRun {
                 attempt,
                 outcome: Outcome::Failed(failure),
                 usage: None,
-                reads: None,
+                ..
             } if failure.class == FailureClass::Infrastructure => (
                 instance,
                 *attempt,
