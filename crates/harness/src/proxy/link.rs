@@ -22,6 +22,16 @@ const PACKET_BYTES: usize = 65_536;
 /// Largest number of client sockets. A node has one, and each restart may add another.
 const MOST_CLIENTS: usize = 64;
 
+/// As for the socket of a coordinator. The system may grant less.
+const BUFFER_BYTES: usize = 4 << 20;
+
+/// Opens a socket that holds a burst while this process is busy. With the default buffer, a link without a fault would lose packets.
+pub(super) async fn open_socket() -> io::Result<UdpSocket> {
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    socket2::SockRef::from(&socket).set_recv_buffer_size(BUFFER_BYTES)?;
+    Ok(socket)
+}
+
 /// The parts of a link.
 pub(crate) struct Link {
     /// Receives the packets of the connecting node.
@@ -56,7 +66,7 @@ impl Link {
                         Some(upstream) => upstream.clone(),
                         None if clients.len() >= MOST_CLIENTS => continue,
                         None => {
-                            let upstream = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+                            let upstream = open_socket().await?;
                             upstream.connect(self.to).await?;
                             let upstream = Arc::new(upstream);
                             clients.insert(client, upstream.clone());

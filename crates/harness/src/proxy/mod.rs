@@ -21,14 +21,13 @@ mod timer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use anyhow::{Context, Result};
 use tokio::{
-    net::UdpSocket,
     task::{AbortHandle, JoinSet},
     time::sleep,
 };
@@ -70,7 +69,7 @@ impl Network {
             network.rules.insert(*pair, Rules::default());
         }
         for (from, to) in pairs {
-            let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))
+            let socket = link::open_socket()
                 .await
                 .context("open a socket of the proxy")?;
             network.sockets.insert((from, to), socket.local_addr()?);

@@ -1,5 +1,8 @@
 //! The network with real sockets.
 
+use std::net::Ipv4Addr;
+
+use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout};
 
 use super::*;
@@ -18,7 +21,7 @@ const NEVER: Duration = Duration::from_millis(150);
 impl Two {
     async fn open() -> Self {
         let one = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let two = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let two = link::open_socket().await.unwrap();
         let nodes = [
             (1, one.local_addr().unwrap()),
             (2, two.local_addr().unwrap()),
@@ -62,6 +65,21 @@ async fn packets_pass_in_both_directions() {
         two.network.route(1, 2),
         "it has the address of node 2"
     );
+}
+
+#[tokio::test]
+async fn burst_is_not_lost_while_the_proxy_is_busy() {
+    // More than the default buffer holds, and less than the default of `net.core.rmem_max` allows.
+    const PACKETS: u8 = 150;
+    let two = Two::open().await;
+    let blocking = std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    blocking.connect(two.network.route(1, 2).unwrap()).unwrap();
+    for number in 0..PACKETS {
+        blocking.send(&[number; 1_200]).unwrap();
+    }
+    for number in 0..PACKETS {
+        assert_eq!(hear(&two.two).await.0[0], number);
+    }
 }
 
 #[tokio::test]
