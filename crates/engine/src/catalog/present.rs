@@ -118,6 +118,7 @@ impl Wanted {
         let Some((folder, run)) = node.options().shells.clone().zip(Some(run.clone())) else {
             return present;
         };
+        present.has_shell = true;
         let looked = meson_consensus::blocking(move || {
             let now = shell::Version::of(&shell::read(&folder, &run));
             let stored = self.shells.into_iter().filter(|it| !it.is_empty());

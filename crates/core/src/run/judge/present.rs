@@ -49,6 +49,8 @@ pub struct Stamp {
 #[derive(Debug, Clone, Default)]
 pub struct Present {
     pub files: Files,
+    /// Whether steps get the variables of the user's shell.
+    pub has_shell: bool,
     /// For each [`Reads::shell`], the variables that differ. The empty name has those for attempts without a record.
     pub variables: BTreeMap<String, BTreeSet<String>>,
     pub stamps: BTreeMap<String, Stamp>,
@@ -140,7 +142,7 @@ impl Present {
 
     fn add_variables(&self, reads: &Reads, changes: &mut Changes) {
         let Some(differing) = self.variables.get(&reads.shell) else {
-            if !reads.shell.is_empty() && !reads.variables.is_empty() {
+            if (self.has_shell || !reads.shell.is_empty()) && !reads.variables.is_empty() {
                 changes.code.push("the environment".to_owned());
             }
             return;
