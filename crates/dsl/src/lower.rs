@@ -507,7 +507,7 @@ impl Lowering<'_, '_> {
                 }
             }
         }
-        Cache { files }
+        Cache::of_files(files)
     }
 
     fn fill(&self, text: &str) -> String {

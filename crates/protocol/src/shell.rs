@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use meson_core::ids::RunId;
-use meson_core::run::Reads;
+use meson_core::run::{Reads, differing};
 use sha2::{Digest, Sha256};
 
 /// The variable that gives executors the folder.
@@ -171,9 +171,7 @@ impl Version {
     /// Returns the names of the variables that differ.
     #[must_use]
     pub fn changes(&self, now: &Self) -> BTreeSet<String> {
-        let names = self.0.keys().chain(now.0.keys());
-        let names = names.filter(|it| self.0.get(*it) != now.0.get(*it));
-        names.cloned().collect()
+        differing(&self.0, &now.0).into_iter().collect()
     }
 }
 

@@ -10,6 +10,7 @@
 
 mod batches;
 mod builtin;
+mod cache;
 mod callee;
 mod command;
 mod confine;
@@ -28,6 +29,7 @@ use utoipa::ToSchema;
 
 pub use self::batches::Batching;
 pub use self::builtin::Builtin;
+pub use self::cache::Cache;
 pub use self::callee::{CALL, Callee};
 pub(crate) use self::command::CALL_FUNCTION;
 pub use self::command::Command;
@@ -285,6 +287,7 @@ pub struct Step {
     pub produces: Vec<ProducedArtifact>,
     /// Lets later runs reuse the result of the step. `None`: only its artifacts can be reused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<cache::Stored>)]
     pub cache: Option<Cache>,
     #[serde(default)]
     pub resources: Resources,
@@ -350,6 +353,16 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns whether it calls a Python function.
+    pub(crate) fn is_function(&self) -> bool {
+        matches!(self.kind, StepKind::Command(Command::Function(_)))
+    }
+
+    /// Returns whether the cache or the ids of its artifacts decide about its result.
+    pub(crate) fn has_own_key(&self) -> bool {
+        self.cache.is_some() || !self.produces.is_empty()
+    }
+
     /// Returns the function that made the step, like `python`.
     pub fn function_name(&self) -> &str {
         if self.function.is_empty() {
@@ -490,14 +503,6 @@ pub struct ProducedArtifact {
     /// Whether all workflows of the owner share the artifact.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
-}
-
-/// Everything that decides the result of a step and is not part of the definition otherwise.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
-pub struct Cache {
-    /// The files of the step, with the SHA-256 digests of their contents as hexadecimal digits. Other
-    /// files of the workflow count if an attempt reads them.
-    pub files: BTreeMap<String, String>,
 }
 
 /// The program of a step. Other step functions of the workflow language, such as `python`, compile

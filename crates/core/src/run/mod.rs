@@ -109,7 +109,7 @@ pub use record::{
     AttemptPlacement, Pause, Record, RunHeader, RunState, RunStatus, StepState, TaskPlacement,
 };
 pub use records::{MemoryRecords, RecordOverlay, Records, RecordsMut};
-pub use result::{ResultKey, Reuse};
+pub use result::{ResultKey, Reuse, differing};
 pub use reuse::result_key;
 pub use seat::Seat;
 pub use select::{SelectError, select};

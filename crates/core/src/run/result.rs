@@ -77,10 +77,8 @@ impl Reuse {
 }
 
 /// Returns the names whose digests differ.
-pub(super) fn differing(
-    old: &BTreeMap<String, String>,
-    new: &BTreeMap<String, String>,
-) -> Vec<String> {
+#[must_use]
+pub fn differing(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Vec<String> {
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let names = names.into_iter().filter(|it| old.get(*it) != new.get(*it));
     names.cloned().collect()

@@ -24,9 +24,6 @@ use crate::definition::{Cache, Command, Step, StepKind};
 use crate::expression::{ArtifactRef, EvalError};
 use crate::ids::Instance;
 
-/// The entry of [`Cache::files`] with a version from the user, which replaces the digests of Python code.
-const VERSION: &str = "(version)";
-
 /// Returns the key of a step's result. `None`: the step always runs. An error is caused by the step.
 pub fn result_key(
     plan: &Plan,
@@ -43,30 +40,9 @@ pub fn result_key(
     .result_key(step)
 }
 
-/// Returns whether a step may read a parameter by itself. Only a Python function has a list, like
-/// `(parameters month rate)` or `(parameters *)`. See `_shipping/keys.py` in the package.
-fn reads_parameter(cache: &Cache, name: &str) -> bool {
-    listed(cache, "(parameters ")
-        .is_none_or(|list| list.split(' ').any(|it| it == name || it == "*"))
-}
-
-/// Returns whether the user has left an argument out of the key, with an entry like `(ignores verbose)`.
-pub(super) fn ignores(cache: &Cache, name: &str) -> bool {
-    listed(cache, "(ignores ").is_some_and(|list| list.split(' ').any(|it| it == name))
-}
-
 /// A `Script` lists its whole project. Only the record of its attempt says which of these files count.
 pub(super) fn is_script(step: &Step) -> bool {
     step.function == "script"
-}
-
-pub(super) fn has_version(cache: &Cache) -> bool {
-    cache.files.contains_key(VERSION)
-}
-
-fn listed<'c>(cache: &'c Cache, start: &str) -> Option<&'c str> {
-    let mut entries = cache.files.keys();
-    entries.find_map(|it| it.strip_prefix(start)?.strip_suffix(')'))
 }
 
 /// Returns a value without [`ArtifactRef::ORDER`].
@@ -126,7 +102,7 @@ impl Resolver<'_> {
         header: &RunHeader,
     ) -> Result<ResultKey, EvalError> {
         let mut items = self.scope.labels()?;
-        items.retain(|(name, _)| !ignores(cache, name));
+        items.retain(|(name, _)| !cache.ignores(name));
         for (_, item) in &mut items {
             *item = content_of(item);
         }
@@ -139,25 +115,26 @@ impl Resolver<'_> {
         ));
         let mut parts = BTreeMap::new();
         let mut add = |name: String, digest: String| parts.insert(name, digest);
-        // An entry without a digest only tells the attempt what the key covers.
-        for (path, content) in cache.files.iter().filter(|(_, it)| !it.is_empty()) {
-            let is_code = path.ends_with(".py") || path.ends_with(" (installed)");
-            let name = match path.strip_prefix('$') {
-                Some(variable) => format!("environment variable {variable}"),
-                None if path == VERSION => "version".to_owned(),
-                None if is_script(step) => continue,
-                None if is_code && has_version(cache) => continue,
-                None => format!("file {path}"),
-            };
+        let counts_code = cache.version.is_none();
+        let files = (cache.files.iter()).filter(|it| counts_code || !it.0.ends_with(".py"));
+        let files = files.map(|(path, it)| (format!("file {path}"), it));
+        let packages = cache.packages.iter().filter(|_| counts_code);
+        let packages = packages.map(|(name, it)| (format!("file {name} (installed)"), it));
+        let variables = cache.variables.iter();
+        let found = (files.chain(packages).filter(|_| !is_script(step)))
+            .chain(variables.map(|(name, it)| (format!("environment variable {name}"), it)))
+            .chain(cache.version.iter().map(|it| ("version".to_owned(), it)));
+        // Release 0.4 also has entries without a digest.
+        for (name, content) in found.filter(|it| !it.1.is_empty()) {
             add(name, content.clone());
         }
         for (name, value) in batches::params(self.plan, self.scope.place().1.node, header).iter() {
-            if reads_parameter(cache, name) && !ignores(cache, name) {
+            if cache.reads_parameter(name) && !cache.ignores(name) {
                 add(format!("parameter {name}"), digest(&content_of(value)));
             }
         }
         for (name, value) in &self.inputs(step)? {
-            if !ignores(cache, name) {
+            if !cache.ignores(name) {
                 add(format!("input {name}"), digest(&content_of(value)));
             }
         }

@@ -17,7 +17,7 @@ use crate::world::{World, at, outputs};
 fn cached(name: &str) -> Flow {
     step(name).with(|step| {
         let files = BTreeMap::from([("fit.py".to_owned(), "00".to_owned())]);
-        step.cache = Some(Cache { files });
+        step.cache = Some(Cache::of_files(files));
         let argv = ["python3", "fit.py", "${{ params.cohort }}"];
         let argv = argv.map(|word| Template(word.to_owned())).into();
         step.kind = StepKind::Command(Command::Argv(argv));
@@ -241,8 +241,8 @@ fn id_of_an_artifact_is_derived_from_the_key() {
 fn function_depends_only_on_its_listed_parameters() {
     for (list, counts) in [("", false), ("flags", false), ("a flag", true), ("*", true)] {
         let flow = cached("fit").with(|step| {
-            let files = &mut step.cache.as_mut().unwrap().files;
-            files.insert(format!("(parameters {list})"), String::new());
+            let names = list.split(' ').map(str::to_owned).collect();
+            step.cache.as_mut().unwrap().parameters = Some(names);
         });
         let key = key_with(flow, |header| {
             header.params.insert("flag".to_owned(), json!(true));

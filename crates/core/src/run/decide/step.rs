@@ -33,7 +33,7 @@ impl Transition<'_> {
             return;
         }
         // Other steps must pass the takeover, so that it repeats the steps after them.
-        let has_key = step.cache.is_some() || !step.produces.is_empty();
+        let has_key = step.has_own_key();
         let is_named = |it: &Origin| has_key && it.repeat.contains(&step.name);
         let force = header(&self.records)
             .is_some_and(|it| it.force || it.from.as_deref().is_some_and(is_named))

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Present, Subject, Verdict, Wish, Work, judge};
-use crate::definition::{Command, Step, StepKind};
+use crate::definition::Step;
 use crate::run::reads::Reads;
 use crate::run::record::RunHeader;
 use crate::run::result::{differing, digest};
-use crate::run::reuse::{content_of, has_version, ignores, is_script};
+use crate::run::reuse::{content_of, is_script};
 
 /// What a cached result depends on besides its key. Needs cluster version 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,8 +40,8 @@ impl Cached {
         let cache = step.cache.as_ref()?;
         let names = header.params.keys();
         Some(Self {
-            is_function: matches!(step.kind, StepKind::Command(Command::Function(_))),
-            has_version: has_version(cache),
+            is_function: step.is_function(),
+            has_version: cache.version.is_some(),
             files: cache
                 .files
                 .keys()
@@ -49,7 +49,7 @@ impl Cached {
                 .cloned()
                 .collect(),
             header: header.clone(),
-            ignored: names.filter(|it| ignores(cache, it)).cloned().collect(),
+            ignored: names.filter(|it| cache.ignores(it)).cloned().collect(),
         })
     }
 
@@ -82,8 +82,8 @@ impl Cached {
             .collect()
     }
 
-    /// Without a `provenance`, the attempt has seen only the files in its key, and as a function all modules. The files of
-    /// `present` must then be compared with an empty bundle.
+    /// Without a `provenance`, the attempt has seen only the files and variables in its key, and as a function all modules.
+    /// The files of `present` must then be compared with an empty bundle.
     #[must_use]
     pub fn judge(&self, provenance: Option<&Provenance>, present: &Present) -> Verdict {
         let has_modules = self.has_version || (self.is_function && provenance.is_none());
@@ -94,7 +94,8 @@ impl Cached {
             work: Work::Result,
             is_analyzed: is_analyzed.then_some(&is_in_key),
         };
-        let unknown = Reads::unknown();
+        let mut unknown = Reads::unknown();
+        unknown.variables.clear();
         let reads = provenance.map_or(&unknown, |it| &it.reads);
         let mut changes = present.changes(reads, &subject);
         // `cache = True` declares that the step has no effects.

@@ -22,6 +22,9 @@ pub use self::cached::{Cached, Provenance};
 pub use self::present::{Change, Files, Present, Stamp, Subject};
 use super::result::Reuse;
 
+/// The reason for [`Wish::Repeat`].
+pub(super) const ASKED: &str = "you have asked to repeat it";
+
 /// What differs from the time of the work, by names for users.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Changes {
@@ -82,7 +85,7 @@ pub enum Verdict {
 #[must_use]
 pub fn judge(work: Work, changes: &Changes, wish: Wish) -> Verdict {
     match (work, wish) {
-        (_, Wish::Repeat) => Verdict::Repeat("you have asked to repeat it".to_owned()),
+        (_, Wish::Repeat) => Verdict::Repeat(ASKED.to_owned()),
         (Work::Result, Wish::Reuse) => Verdict::Keep,
         (Work::Result, _) if changes.alter_work() => Verdict::Repeat(changes.reason()),
         (Work::Result, _) => (changes.undone.clone()).map_or(Verdict::Keep, Verdict::Repeat),

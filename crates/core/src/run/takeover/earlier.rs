@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use super::calls::Calls;
 use super::effects::{Effects, Side};
-use super::key::{Key, code_of, has_only_functions, is_function, iteration};
-use super::roles::{has_effects, has_own_key, takes_over};
-use crate::definition::StepKind;
+use super::key::{Key, code_of, has_only_functions, iteration};
+use super::roles::{has_effects, takes_over};
+use crate::definition::{Step, StepKind};
 use crate::ids::{Instance, NodeId, TaskId};
 use crate::run::input::Taken;
-use crate::run::judge::{Changes, Present, Subject, Verdict, Wish, Work, judge};
+use crate::run::judge::{ASKED, Changes, Present, Subject, Verdict, Wish, Work, judge};
 use crate::run::key::RecordKey;
 use crate::run::launch::Resolver;
 use crate::run::origin::Origin;
@@ -169,7 +169,7 @@ impl Earlier {
             .map(|name| format!("earlier step {name}"));
         let earlier = earlier.or_else(|| origin.changed.clone());
         let add_earlier = |changes: &mut Changes| {
-            if changes.inputs.is_empty() && !has_own_key(step) {
+            if changes.inputs.is_empty() && !step.has_own_key() {
                 changes.inputs.extend(earlier.clone());
             }
         };
@@ -182,9 +182,7 @@ impl Earlier {
             self.effects.added.insert(new.at.clone());
         }
         let (mut taken, called) = match (&old.plan.step(at.node)?.kind, &step.kind) {
-            (StepKind::Workflow { .. }, _) if wish == Wish::Repeat => {
-                (Taken::not("you have asked to repeat it"), None)
-            }
+            (StepKind::Workflow { .. }, _) if wish == Wish::Repeat => (Taken::not(ASKED), None),
             (StepKind::Workflow { definition, .. }, StepKind::Workflow { .. }) => (
                 Taken::not("its earlier run does not exist"),
                 Some((definition.name.clone(), earlier)),
@@ -278,7 +276,8 @@ impl Earlier {
         // The run of a called workflow has the records. For the steps after it, it may have read anything.
         let calls = matches!(step.kind, StepKind::Workflow { bundle: None, .. });
         if step.kind.has_task() || calls {
-            let is_analyzed = (is_function(step) && has_code || calls).then_some(&is_analyzed as _);
+            let is_analyzed =
+                (step.is_function() && has_code || calls).then_some(&is_analyzed as _);
             changes.add(self.present.changes(reads, &Subject { work, is_analyzed }));
         }
         Some(changes)
@@ -303,7 +302,7 @@ impl Earlier {
                 false => why,
             });
         }
-        let is_cached = |it: &Side<'_>| it.plan.step(it.at.node).is_some_and(has_own_key);
+        let is_cached = |it: &Side<'_>| it.plan.step(it.at.node).is_some_and(Step::has_own_key);
         if wish != Wish::Reuse && [old, new].iter().any(is_cached) {
             return Taken::not("the cache does not have its result");
         }

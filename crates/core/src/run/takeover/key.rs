@@ -30,16 +30,12 @@ pub(super) struct Key {
     variables: Parts,
 }
 
-pub(super) fn is_function(step: &Step) -> bool {
-    matches!(step.kind, StepKind::Command(Command::Function(_)))
-}
-
 /// Returns whether [`workflow_digest`] covers all Python code that a called workflow runs.
 pub(super) fn has_only_functions(workflow: &Definition) -> bool {
     workflow.steps().all(|(_, step)| match &step.kind {
         StepKind::Workflow { definition, .. } => has_only_functions(definition),
         kind => {
-            is_function(step)
+            step.is_function()
                 || !kind.has_task()
                 || ["return", "choice"].contains(&step.function.as_str())
         }
@@ -186,7 +182,7 @@ impl Key {
         self.variables = variables
             .map(|(name, it)| (name.clone(), it.clone()))
             .collect();
-        if is_function(step) {
+        if step.is_function() {
             self.code.extend(found.code.clone());
         }
         Some(found)

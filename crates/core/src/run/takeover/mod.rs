@@ -19,6 +19,7 @@ pub use self::earlier::{Earlier, Found};
 use self::effects::Side;
 pub(super) use self::order::precedes;
 pub use self::roles::takes_over;
+use super::judge::ASKED;
 use super::key::{Family, RecordKey, Scan};
 use super::plan::Plan;
 use super::record::Record;
@@ -112,6 +113,8 @@ fn lines(plan: &Plan, records: &dyn Records, node: NodeId, name: &str) -> Vec<St
         REPORTED,
     );
     let is_search = plan.step(node).is_some_and(|it| it.search.is_some());
+    let is_repeated = header(records)
+        .is_some_and(|it| (it.from.iter().flat_map(|it| &it.repeat)).any(|it| it == name));
     let mut counts = BTreeMap::<String, usize>::new();
     for (_, record) in &read {
         let Record::Step(record) = record else {
@@ -127,6 +130,8 @@ fn lines(plan: &Plan, records: &dyn Records, node: NodeId, name: &str) -> Vec<St
             }
             Some(Reuse::Called(_)) if read.len() > 1 => "continued from its earlier run".to_owned(),
             Some(reuse) => reuse.to_string(),
+            // A cached step does not look for its result then.
+            None if is_repeated && record.attempt.0 > 0 => format!("not reused: {ASKED}"),
             None => continue,
         };
         *counts.entry(text).or_default() += 1;

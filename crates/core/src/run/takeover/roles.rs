@@ -14,12 +14,7 @@ pub fn takes_over(step: &Step) -> bool {
     has_work && !observes && !step.cleanup && !step.options.dynamic
 }
 
-/// Returns whether the cache or the ids of its artifacts decide about the result of a step, as in any run.
-pub(super) fn has_own_key(step: &Step) -> bool {
-    step.cache.is_some() || !step.produces.is_empty()
-}
-
 /// Returns whether later steps may read what a step has written outside of Meson, such as a table.
 pub(super) fn has_effects(step: &Step) -> bool {
-    takes_over(step) && !has_own_key(step) && Batching::of(step).is_none()
+    takes_over(step) && !step.has_own_key() && Batching::of(step).is_none()
 }

@@ -1,4 +1,7 @@
-"""`cache_key(...)`: lets the user decide what a cached result depends on. See crates/core/src/run/reuse.rs."""
+"""`cache_key(...)`: lets the user decide what a cached result depends on.
+
+crates/core/src/definition/cache.rs reads the form that all releases share.
+"""
 
 from __future__ import annotations
 

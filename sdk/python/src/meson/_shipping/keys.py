@@ -1,7 +1,6 @@
 """Adds to the key of a step what its code finds by a name: more code, parameters, and variables.
 
-Besides files, `cache.files` has the entry `(parameters a b)` with the parameters that a function reads by itself,
-or `*`. See crates/core/src/run/reuse.rs. The record of an attempt adds what this analysis misses.
+The record of an attempt adds what this analysis misses.
 """
 
 from __future__ import annotations
