@@ -3,7 +3,7 @@
 use meson_core::{
     expression::ArtifactRef,
     ids::TaskId,
-    run::{Failure, FailureClass, LaunchKind, LaunchSpec},
+    run::{Failure, FailureClass, LaunchKind, LaunchSpec, Reads},
     units::Bytes,
 };
 use meson_protocol::task::{TaskResult, Usage};
@@ -31,6 +31,14 @@ pub(super) struct Execution {
     pub(super) concurrent: Vec<TaskId>,
 }
 
+/// Returns the record of an attempt. Some iterations share one, and some have none, as from an executor of release 0.4.
+fn reads(task: &TaskId) -> Option<Reads> {
+    let kind = task.to_string().bytes().map(usize::from).sum::<usize>() % 4;
+    let mut reads = Reads::default();
+    reads.files.add(&format!("{kind}.csv"));
+    (kind > 0).then_some(reads)
+}
+
 impl Process {
     /// Returns the plan for a step of `load/workflows` or of `automation`.
     ///
@@ -56,7 +64,7 @@ impl Process {
         let mib = spec.params.get("mib").and_then(Value::as_u64);
         let result = TaskResult {
             late_log: None,
-            reads: None,
+            reads: reads(&task).map(Box::new),
             entered_at: None,
             attempt: None,
             outputs: outputs.chain(artifacts).collect(),

@@ -15,8 +15,8 @@ use meson_core::run::record::{
     GroupProgress, ItemsList, KillReason, LoopProgress, PartialRetry, Todo, Work,
 };
 use meson_core::run::{
-    Failure, FailureCause, FailureClass, LateReport, Origin, Pause, Reuse, RunEvent, RunHeader,
-    RunState, SavedFolder, Selection, StepCode, StepState, TaskPlacement, Training,
+    Failure, FailureCause, FailureClass, LateReport, Origin, Pause, Reads, Reuse, RunEvent,
+    RunHeader, RunState, SavedFolder, Selection, StepCode, StepState, TaskPlacement, Training,
 };
 use meson_core::search::{Course, Score};
 use meson_core::sizing::{GpuUsage, MeasuredEnd, SizedRequest, SizingReason, Usage, UsageSummary};
@@ -214,8 +214,8 @@ fn origin() -> Origin {
         time: Timestamp(900),
         keep_checkpoints: true,
         changed: Some("parameter date".to_owned()),
-        repeat: Vec::new(),
-        reuse: Vec::new(),
+        repeat: vec!["train".to_owned()],
+        reuse: vec!["prepare".to_owned()],
     }
 }
 
@@ -224,7 +224,7 @@ fn step_code() -> StepCode {
         code: BTreeMap::from([("code in train.py".to_owned(), "5f1c".to_owned())]),
         inputs: BTreeMap::from([("rates.csv".to_owned(), "07be".to_owned())]),
         parameters: Some(vec!["date".to_owned()]),
-        modules: None,
+        modules: Some(vec!["train.py".to_owned()]),
     }
 }
 
@@ -705,6 +705,20 @@ fn continuation() -> Vec<RunEvent> {
             host: "host-1".to_owned(),
             mates: Vec::new(),
             at: now,
+        },
+        RunEvent::Observed {
+            instance: second.clone(),
+            reads: Some(Box::new(Reads {
+                parameters: ["DATE".to_owned()].into(),
+                shell: "9c0f".to_owned(),
+                packages: [("/site-packages/six.py".to_owned(), "7 1.5".to_owned())].into(),
+                outside: [("/data/".to_owned(), "41d2".to_owned())].into(),
+                written: ["/data/model".to_owned()].into(),
+                ..Reads::unknown()
+            })),
+        },
+        RunEvent::ResultsOutdated {
+            steps: vec![(second.node, "package six changed".to_owned())],
         },
         RunEvent::AttemptReturned {
             instance: second,
