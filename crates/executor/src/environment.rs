@@ -7,7 +7,7 @@ use std::path::Path;
 
 use meson_artifacts::Digest;
 use meson_core::definition::ProcessOptions;
-use meson_core::run::LaunchSpec;
+use meson_core::run::{LaunchSpec, Reads};
 use meson_protocol::report::MAIN;
 use meson_protocol::task::{THREADS, TaskPayload};
 use serde_json::{Value, json};
@@ -88,7 +88,7 @@ pub fn of_cluster(payload: &TaskPayload) -> [(String, String); 2] {
 
 /// Converts a name to a part of a variable's name: `train-set` becomes `TRAIN_SET`.
 pub fn variable(name: &str) -> String {
-    name.to_ascii_uppercase().replace('-', "_")
+    Reads::variable_of(name)
 }
 
 fn comma_separated(items: impl IntoIterator<Item = impl ToString>) -> String {

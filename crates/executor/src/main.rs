@@ -235,7 +235,7 @@ async fn serve(settings: Settings) -> anyhow::Result<EndReason> {
 
 fn context(settings: Settings) -> anyhow::Result<Context> {
     create_private(&settings.sandbox)
-        .and_then(|()| library::write(&settings.library()))
+        .and_then(|()| library::write(&settings.library(), settings.observes))
         .with_context(|| format!("cannot use the folder {}", settings.sandbox.display()))?;
     let memory = MemoryLimiter::detect(settings.memory, &settings.instance, settings.is_job);
     Ok(Context {

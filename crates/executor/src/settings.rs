@@ -49,6 +49,8 @@ pub struct Settings {
     pub shells: Option<PathBuf>,
     /// The socket for [aimed faults](moments). Only `mesonctl chaos` sets it.
     pub moments: Option<String>,
+    /// Whether attempts record their reads. Only the benchmark and the tests set `MESON_EXECUTOR_UNOBSERVED`.
+    pub observes: bool,
 }
 
 const MEMORY: &str = "MESON_EXECUTOR_MEMORY";
@@ -124,6 +126,7 @@ impl Settings {
             task_folder: None,
             shells: get(shell::VARIABLE).map(PathBuf::from),
             moments: get(moments::VARIABLE),
+            observes: get("MESON_EXECUTOR_UNOBSERVED").is_none(),
         })
     }
 

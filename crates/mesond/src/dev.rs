@@ -74,8 +74,9 @@ const EXECUTOR_MIB: u64 = 64;
 /// The folder with the environment variables of clients.
 const SHELLS: &str = "shells";
 /// The variables that executors or their libraries read. An agent passes on none of its own.
-const FOR_EXECUTORS: [&str; 14] = [
+const FOR_EXECUTORS: [&str; 15] = [
     gpus::VISIBLE,
+    "MESON_EXECUTOR_UNOBSERVED",
     "HOME",
     "DOCKER_HOST",
     "DOCKER_CONFIG",

@@ -3,9 +3,12 @@
 import json
 import re
 import shutil
+import sqlite3
+from contextlib import closing
 
+import pandas
 import pytest
-from conftest import program
+from conftest import Cluster, program
 from project import Project
 
 import meson
@@ -77,6 +80,7 @@ def test_user_overrules_the_judge(user):
     assert user.reused("--repeat", "b") == {"a", "c"}
     assert "b: not reused: you have asked to repeat it" in user.printed
     assert user.reused("--repeat", "a", "--repeat", "c") == set()
+    assert "c: not reused: you have asked to repeat it" in user.printed
     user.write(steps.replace("* 1", "* 2"), ["a()", "b()", "c()"])
     code = "from flow import flow; print(flow.with_options(from_run='last', reuse=['a', 'c']).submit().id)"
     run = meson.Run(user.project.run("python", "-c", code)).wait(show=False)
@@ -100,6 +104,74 @@ def test_record_of_many_files_is_small_and_notices_each(user):
     (user.outside / "49/1999").write_text("2")
     assert user.run("--from", "last").result == 2_001
     assert f"total: not reused: folder {user.outside}/ changed" in user.printed
+
+
+def test_reads_without_a_plain_open_are_noticed(user):
+    steps = """
+    @step
+    def database():
+        import sqlite3
+        return sqlite3.connect(f"file:{OUT}/db?mode=ro", uri=True).execute("select a from t").fetchone()[0]
+
+    @step
+    def table():
+        import pandas
+        return int(pandas.read_parquet(OUT / "table").a[0])
+
+    @step
+    def relative():
+        return int(os.read(os.open("number", os.O_RDONLY, dir_fd=os.open(OUT, os.O_RDONLY)), 9))
+    """
+
+    def write(number):
+        rows = pandas.DataFrame({"a": [number]})
+        rows.to_parquet(user.outside / "table/0.parquet")
+        with closing(sqlite3.connect(user.outside / "db")) as database:
+            rows.to_sql("t", database, if_exists="replace")
+        (user.outside / "number").write_text(str(number))
+
+    (user.outside / "table").mkdir()
+    user.write(steps, ["with meson.parallel():", "    all = [database(), table(), relative()]", "return all"])
+    write(1)
+    user.run()
+    assert user.reused() >= {"database", "table", "relative"}, user.printed
+    write(2)
+    assert user.run("--from", "last").result == [2, 2, 2]
+
+
+def test_record_with_a_gap_keeps_no_result(user):
+    steps = """
+    @step(cache=True)
+    def load():
+        import resource, sys
+        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
+        size = (OUT / "rows").stat().st_size
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+        subprocess.run([sys.executable, "-c", ""])
+        return size
+    """
+    user.write(steps, ["return load()"])
+    for size in (1, 2):
+        (user.outside / "rows").write_text("x" * size)
+        assert user.run().result == size
+
+
+def test_executor_without_records_causes_no_stale_result(bytecode, tmp_path, monkeypatch, request):
+    monkeypatch.setenv("MESON_EXECUTOR_UNOBSERVED", "1")
+    cluster = Cluster(tmp_path, "dev", "--http", "ADDRESS", "--data", "data", "--agents", "1")
+    request.addfinalizer(cluster.stop)
+    cluster.wait()
+    monkeypatch.setenv("MESON_URL", cluster.url)
+    user = User(tmp_path, cluster.url)
+    body = "return open('RATE'.lower()).read() + os.environ['unit'.upper()]"
+    steps = f"@step\ndef a():\n    {body}\n@step(cache=True)\ndef b():\n    {body}"
+    user.write(steps, ["return [a(), b()]"], "defaults={'files': ['rate']}")
+    user.project.write({"rate": "1"})
+    user.run(UNIT="s")
+    for rate, unit in ("2s", "2m"):
+        user.project.write({"rate": rate})
+        assert user.run("--from", "last", UNIT=unit).result == [rate + unit] * 2
 
 
 def test_warm_process_depends_on_its_earlier_reads(user):

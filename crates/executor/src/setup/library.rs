@@ -31,7 +31,7 @@ pub fn own_uv() -> Option<PathBuf> {
 ///
 /// # Errors
 /// An error of the file system.
-pub fn write(folder: &Path) -> io::Result<()> {
+pub fn write(folder: &Path, observes: bool) -> io::Result<()> {
     for (path, content) in FILES {
         let file = folder.join(path);
         if let Some(parent) = file.parent() {
@@ -55,6 +55,9 @@ pub fn write(folder: &Path) -> io::Result<()> {
     ] {
         let source = folder.join(format!("meson/_runtime/{own}.py"));
         fs::copy(source, folder.join(format!("{name}.py")))?;
+    }
+    if !observes {
+        fs::write(folder.join("_meson_observer.py"), "")?;
     }
     Ok(())
 }
@@ -81,7 +84,7 @@ mod tests {
     #[test]
     fn files_are_written_and_found_before_those_of_the_user() {
         let folder = tempfile::tempdir().unwrap();
-        write(folder.path()).unwrap();
+        write(folder.path(), true).unwrap();
         for file in ["meson/__init__.py", "meson/call.py", "meson.R"] {
             assert!(folder.path().join(file).is_file(), "{file}");
         }

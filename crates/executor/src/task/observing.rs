@@ -30,7 +30,7 @@ pub(super) async fn begin(attempt: &Attempt<'_>, is_unpacked: bool) -> Result<()
         }
     }
     let is_watched = attempt.files.keeps == Keeps::Process && !is_unpacked;
-    if attempt.payload.bundle.is_none() || is_watched {
+    if attempt.payload.bundle.is_none() || is_watched || !attempt.context.settings.observes {
         return Ok(());
     }
     let (files, watcher) = (
@@ -83,6 +83,7 @@ pub(super) async fn reads(
     setting: Setting,
     work: Work,
 ) -> Option<Reads> {
+    attempt.context.settings.observes.then_some(())?;
     let (files, spec) = (Arc::clone(attempt.files), &attempt.payload.spec);
     let is_quick = work == Work::Result && files.observation().is_unchanged(&files.layout);
     let read = move || files.observation().reads(&files.layout, &setting, work);

@@ -62,7 +62,6 @@ pub fn open_to_container(layout: &Layout, user: ContainerUser) -> io::Result<()>
 pub(super) fn open_to_python(layout: &Layout) -> io::Result<()> {
     let [socket, exception] = [SOCKET, EXCEPTION].map(|it| layout.root().join(it));
     fs::write(&exception, "")?;
-    fs::write(layout.reads(), "")?;
     for folder in [layout.scratch(), layout.fetched()] {
         fs::create_dir_all(&folder)?;
         fs::set_permissions(folder, fs::Permissions::from_mode(0o777))?;

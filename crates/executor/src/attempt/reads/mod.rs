@@ -62,20 +62,19 @@ impl Observation {
         let is_outdated = self.report.is_outdated();
         if is_outdated {
             (self.report, self.of_checkpoints) = Default::default();
-            let _ = std::fs::remove_file(layout.reads());
+            let _ = std::fs::write(layout.reads(), "");
         }
         is_outdated
     }
 
     /// Returns the record up to now.
     pub fn reads(&mut self, layout: &Layout, setting: &Setting, work: Work) -> Reads {
-        self.of_checkpoints.is_for_checkpoint = true;
         let report = match work {
             Work::Result => &mut self.report,
             Work::Checkpoint => &mut self.of_checkpoints,
         };
-        report.update(&layout.reads(), setting);
-        let mut reads = report.reads();
+        report.update(&layout.reads(), setting, work);
+        let mut reads = report.reads(work);
         reads.files = self.opened.paths();
         if !(setting.is_python && report.has_begun) || setting.is_partial {
             reads.add_unseen_program();

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
-use meson_core::run::judge::Stamp;
+use meson_core::run::judge::{Stamp, Work};
 use meson_core::run::reads::{MAX_ENTRIES, MAX_OUTSIDE, Reads};
 use meson_protocol::files::open_file;
 use meson_protocol::{shell, stamps};
 
 use super::Setting;
 
-/// A longer report counts as incomplete.
+/// A longer report counts as incomplete, and so does a missing one.
 const MAX_BYTES: u64 = 64 << 20;
 
 #[derive(Debug, Default)]
@@ -25,17 +25,15 @@ pub(super) struct Report {
     own: BTreeSet<String>,
     /// Its changes up to now.
     changed: BTreeSet<String>,
-    /// Whether only the content of files counts, as for a checkpoint. A training also probes and lists the places of its outputs.
-    pub(super) is_for_checkpoint: bool,
 }
 
 impl Report {
     pub(super) fn is_current(&self, file: &Path) -> bool {
-        file.metadata().map_or(0, |it| it.len()) == self.offset
+        file.metadata().is_ok_and(|it| it.len() == self.offset)
     }
 
     /// Adds the new entries.
-    pub(super) fn update(&mut self, file: &Path, setting: &Setting) {
+    pub(super) fn update(&mut self, file: &Path, setting: &Setting, work: Work) {
         if self.is_current(file) {
             return;
         }
@@ -80,7 +78,7 @@ impl Report {
                 .written
                 .extend(left.take(room).map(str::to_owned));
             self.changed.extend(changed.into_iter().map(str::to_owned));
-            self.add_outside(&read, &probed, setting);
+            self.add_outside(&read, &probed, setting, work);
             for path in packages {
                 let stamp = stamps::of(path).map(|it| it.text).unwrap_or_default();
                 self.reads.packages.entry(path.to_owned()).or_insert(stamp);
@@ -98,7 +96,13 @@ impl Report {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    fn add_outside(&mut self, read: &BTreeSet<&str>, probed: &BTreeSet<&str>, setting: &Setting) {
+    fn add_outside(
+        &mut self,
+        read: &BTreeSet<&str>,
+        probed: &BTreeSet<&str>,
+        setting: &Setting,
+        work: Work,
+    ) {
         let trees = Vec::from_iter(read.iter().filter_map(|it| it.strip_suffix("**")));
         let is_in_tree = |path: &str| {
             let mut around = trees
@@ -108,7 +112,8 @@ impl Report {
         };
         let mut paths = Vec::from_iter(read.union(probed).copied());
         paths.retain(|it| !is_in_tree(it) && !self.reads.outside.contains_key(*it));
-        if self.is_for_checkpoint {
+        // A training also probes and lists the places of its outputs.
+        if work == Work::Checkpoint {
             paths.retain(|it| read.contains(it) && !it.ends_with('/'));
         }
         // The path of an entry that is not UTF-8 is lost.
@@ -136,12 +141,12 @@ impl Report {
     }
 
     /// Returns the record, with the present stamps of what the step has changed itself.
-    pub(super) fn reads(&self) -> Reads {
+    pub(super) fn reads(&self, work: Work) -> Reads {
         let mut reads = self.reads.clone();
         for path in &self.own {
             match stamps::of(path) {
                 // A temporary file is no input, and a checkpoint is older than the last write.
-                Some(it) if it.changed_at.is_some() && !self.is_for_checkpoint => {
+                Some(it) if it.changed_at.is_some() && work == Work::Result => {
                     reads.outside.insert(path.clone(), it.text)
                 }
                 _ => reads.outside.remove(path),

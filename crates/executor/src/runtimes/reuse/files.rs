@@ -174,6 +174,8 @@ impl Files {
         if self.keeps != Keeps::Process {
             let _ = fs::remove_file(self.layout.reads());
         }
+        // Python only appends. A warm process has its file already.
+        let _ = File::create_new(self.layout.reads());
         File::create_new(self.layout.output()).map(drop)
     }
 

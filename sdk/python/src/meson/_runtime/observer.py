@@ -1,6 +1,6 @@
 """Reports what a Python process of a step reads, so that a later run knows whether its result is still right.
 
-The executor copies this file to `_meson_observer.py`, and `sitecustomize` starts it. It imports nothing of the package.
+The executor copies this file to `_meson_observer.py`, which `sitecustomize` imports. It imports nothing of the package.
 Each process appends entries to the file `reads` in its task folder: a letter, a name, and a zero byte.
 
     b      the process is observed                        s      it has started another program
@@ -28,12 +28,14 @@ _PER_FOLDER = 32
 _MAX_ENTRIES = 20_000
 # The limit for each kind of change. They are only samples.
 _MAX_CHANGES = 1_000
+_TOO_LONG = 1 << 27
 _LIBRARY = os.path.join(os.path.dirname(__file__), "")
 _STANDARD = os.path.join(os.path.dirname(os.__file__), "")
 # These differ between the machines of a cluster.
 _SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/lib/", "/lib64/", "/bin/", "/usr/lib", "/usr/share/", "/usr/bin/")
 _STARTS = ("subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn", "pty.spawn")
 _WRITES = os.O_WRONLY | os.O_RDWR
+_open = os.open
 
 
 def _package_start(path: str) -> int:
@@ -67,7 +69,7 @@ class Observer:
 
     def _write(self, text: str) -> None:
         try:
-            descriptor = os.open(self._file, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
+            descriptor = _open(self._file, os.O_WRONLY | os.O_APPEND)
             try:
                 content = f"{text}\0".encode(errors="surrogatepass")
                 if os.write(descriptor, content) < len(content):
@@ -75,12 +77,16 @@ class Observer:
             finally:
                 os.close(descriptor)
         except OSError:
-            # Without the file, the step counts as not observed.
-            file, self._file = self._file, ""
+            self._give_up()
+
+    def _give_up(self) -> None:
+        """Marks the report as incomplete. This needs no descriptor and no space, and later entries do not undo it."""
+        file, self._file = self._file, ""
+        for mark in (lambda: os.truncate(file, _TOO_LONG), lambda: os.unlink(file)):
             try:
-                os.unlink(file)
+                return mark()
             except OSError:
-                return
+                continue
 
     def note(self, entry: str) -> None:
         entry = entry if len(self._seen) < _MAX_ENTRIES else "!"
@@ -135,17 +141,31 @@ class Observer:
         if flags & _WRITES and not _is_import(sys._getframe(1)):
             self.note_path("w" if flags & (os.O_TRUNC | os.O_EXCL) else "a", path)
 
+    def _note_data(self, kind: str, path: str) -> None:
+        if os.path.isdir(path):
+            self.note_path(kind, path, "/**")
+        elif os.path.exists(path):
+            self.note_path(kind, path)
+
+    def _connected(self, database: Any) -> None:
+        """SQLite may read or write. Its newest rows can be in a second file."""
+        path = os.fsdecode(database)
+        if path.startswith("file:"):
+            from urllib.parse import unquote, urlsplit
+
+            path = unquote(urlsplit(path).path)
+        if path not in ("", ":memory:"):
+            self.note_path("p", path)
+            self.note_path("p", f"{path}-wal")
+
     def _linked(self, source: Any, link: Any, *folders: int) -> None:
         """Reads through a link do not name the real path."""
-        target = os.path.join(os.path.dirname(os.fsdecode(link)), os.fsdecode(source))
-        if os.path.isdir(target):
-            self.note_path("r", target, "/**")
-        elif os.path.exists(target):
-            self.note_path("r", target)
+        self._note_data("r", os.path.join(os.path.dirname(os.fsdecode(link)), os.fsdecode(source)))
 
     def _listed(self, path: Any) -> None:
         if not _is_import(sys._getframe(1)):
-            self.note_path("r", "." if path is None else path, "/")
+            folder = _below(path, ".", sys._getframe(1)) if isinstance(path, int) else path or "."
+            self.note_path("r", folder, "/")
 
     def _loaded(self, path: str) -> None:
         if path.startswith(self._packages) or not path.startswith("/") or path.startswith(self._work):
@@ -178,6 +198,7 @@ class Observer:
             "os.link": lambda source, *_: self.note_path("r", source),
             "os.mkdir": lambda path, *_: self.note_path("a", path),
             "os.rename": self._renamed,
+            "sqlite3.connect": self._connected,
             "meson.attempt": self.begin,
             "meson.parameter": lambda name: self.note("vMESON_PARAM_" + name.upper().replace("-", "_")),
             **dict.fromkeys(("os.listdir", "os.scandir"), self._listed),
@@ -197,6 +218,7 @@ class Observer:
         self._watch_variables()
         for name in ("stat", "lstat", "access"):
             setattr(os, name, _Probe(getattr(os, name)))
+        os.open, os.path.expanduser = _Open(os.open), _Expansion(os.path.expanduser)
 
     def _watch_variables(self) -> None:
         kind: Any = type(os.environ)
@@ -230,24 +252,61 @@ def _is_import(hook: FrameType) -> bool:
     return name.startswith(("importlib", "_frozen_importlib", "zipimport", "meson._runtime.", __name__))
 
 
+def _below(folder: int | None, path: Any, hook: FrameType) -> Any:
+    """Returns a path that starts at the descriptor of a folder. `None`: it is no input, as for `shutil.rmtree`."""
+    if folder is None:
+        return path
+    if hook.f_back and hook.f_back.f_globals.get("__name__") == "shutil":
+        return None
+    try:
+        return os.path.join(os.readlink(f"/proc/self/fd/{folder}"), os.fsdecode(path))
+    except (OSError, TypeError):
+        return None
+
+
 class _Probe:
     """Replaces a function like `os.stat`, which has no audit event. Unlike a function, it does not become a method."""
+
+    _MODULE = "os"
 
     def __init__(self, original: Any) -> None:
         self.__wrapped__ = original
         self.__name__ = self.__qualname__ = original.__name__
-        self.__module__, self.__doc__ = "os", original.__doc__
+        self.__module__, self.__doc__ = self._MODULE, original.__doc__
         for able in (os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks):
             if original in able:
                 able.add(self)
 
     def __call__(self, path: Any, *more: Any, **named: Any) -> Any:
-        if named.get("dir_fd") is None:
-            observer.note_path("p", path)
+        observer.note_path("p", _below(named.get("dir_fd"), path, sys._getframe()))
         return self.__wrapped__(path, *more, **named)
 
     def __reduce__(self) -> str:
         return str(self.__name__)
 
 
+class _Open(_Probe):
+    """Replaces `os.open`, whose audit event lacks `dir_fd`."""
+
+    def __call__(self, path: Any, *more: Any, **named: Any) -> Any:
+        flags = more[0] if more else named.get("flags", 0)
+        observer._opened(_below(named.get("dir_fd"), path, sys._getframe()), None, flags)
+        return self.__wrapped__(path, *more, **named)
+
+
+class _Expansion(_Probe):
+    """Replaces `os.path.expanduser`. Arrow and Polars pass each path to it before their native code reads or writes."""
+
+    _MODULE = "posixpath"
+
+    def __call__(self, path: Any, *more: Any, **named: Any) -> Any:
+        found, caller = self.__wrapped__(path, *more, **named), sys._getframe().f_back
+        if caller and str(caller.f_globals.get("__name__")).startswith(("pyarrow.", "polars.")):
+            start, pattern, _ = os.fsdecode(found).partition("*")
+            observer._note_data("p", os.path.dirname(start) or "." if pattern else start)
+        return found
+
+
 observer = Observer()
+if __name__ == "_meson_observer":
+    observer.install()

@@ -64,4 +64,4 @@ if __name__ == "sitecustomize":
     atexit.register(_report_exception)
     _run_hidden_module()
     if hasattr(sys, "addaudithook"):
-        __import__("_meson_observer").observer.install()
+        __import__("_meson_observer")
