@@ -5,6 +5,7 @@
 //! * [`engine`]: no-op steps in one process, with a real log.
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
 //! * [`python`]: Python functions beside plain processes, Ray and Dask.
+//! * [`observing`]: the same functions with and without records of their reads.
 //! * [`workers`]: many short steps on Slurm and on Kubernetes.
 //! * [`slurm`]: the wait on a busy Slurm, beside submitit.
 //! * [`functions`]: Python steps as scripts and as functions.
@@ -31,6 +32,7 @@ mod graphs;
 mod history;
 mod launches;
 mod matching;
+mod observing;
 mod offers;
 mod peers;
 mod previous;
@@ -60,13 +62,14 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 29] = [
+const PARTS: [&str; 30] = [
     "matching",
     "offers",
     "scale",
     "engine",
     "launches",
     "python",
+    "observing",
     "workers",
     "slurm",
     "functions",
@@ -274,6 +277,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "engine" => engine::measure(table, data)?,
         "launches" => launches::measure(table)?,
         "python" => python::measure(table, plan)?,
+        "observing" => observing::measure(table, plan)?,
         "workers" => workers::measure(table)?,
         "slurm" => slurm::measure(table, plan)?,
         "functions" => functions::measure(table)?,

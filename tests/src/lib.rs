@@ -119,8 +119,8 @@ pub struct Dev {
 }
 
 enum How {
-    /// Runs `mesond dev` with these options.
-    Dev(Vec<String>),
+    /// Runs `mesond dev` with these options and variables.
+    Dev(Vec<String>, &'static [(&'static str, &'static str)]),
     /// Runs `mesond start` with these pools.
     Start(String),
 }
@@ -128,8 +128,13 @@ enum How {
 impl Dev {
     /// Starts `mesond dev` and waits until it serves.
     pub fn start(options: &[&str]) -> Self {
+        Self::with_variables(options, &[])
+    }
+
+    /// Does the same with more environment variables.
+    pub fn with_variables(options: &[&str], variables: &'static [(&str, &str)]) -> Self {
         let options = options.iter().map(|option| (*option).to_owned()).collect();
-        Self::started(How::Dev(options), "127.0.0.1")
+        Self::started(How::Dev(options, variables), "127.0.0.1")
     }
 
     /// Starts `mesond start` and waits until it serves. `pools` is a part of its configuration.
@@ -159,8 +164,9 @@ impl Dev {
         let address = &self.address;
         let mut command = Command::new(binaries().join("mesond"));
         match &self.how {
-            How::Dev(options) => {
+            How::Dev(options, variables) => {
                 command
+                    .envs(variables.iter().copied())
                     .args(["dev", "--http", address, "--data"])
                     .arg(self.data())
                     .args(options);

@@ -63,9 +63,16 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         bench.env("MESON_KUBERNETES", programs);
     }
     if !selects
-        || ["python", "training", "dynamic", "batches", "slurm"]
-            .into_iter()
-            .any(names)
+        || [
+            "python",
+            "observing",
+            "training",
+            "dynamic",
+            "batches",
+            "slurm",
+        ]
+        .into_iter()
+        .any(names)
     {
         let python = cache()?.join("python-peers");
         setup::venv(&python, &PYTHON_PEERS)?;
