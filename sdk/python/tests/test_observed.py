@@ -174,6 +174,23 @@ def test_executor_without_records_causes_no_stale_result(bytecode, tmp_path, mon
         assert user.run("--from", "last", UNIT=unit).result == [rate + unit] * 2
 
 
+def test_output_that_another_run_has_replaced_is_written_again(user):
+    steps = """
+    @step
+    def write():
+        (OUT / "features").write_text(os.environ["KIND"])
+
+    @step
+    def read():
+        return (OUT / "features").read_text()
+    """
+    user.write(steps, ["write()", "return read()"])
+    first = user.run(KIND="first")
+    assert "write" in user.reused(KIND="first")
+    user.run(KIND="other")
+    assert user.run("--from", first.id, KIND="first").result == "first"
+
+
 def test_warm_process_depends_on_its_earlier_reads(user):
     steps = """
     KNOWN = {}

@@ -34,6 +34,10 @@ pub fn all_reads(records: &MemoryRecords) -> impl Iterator<Item = &Reads> {
 pub fn outdated(plan: &Plan, records: &MemoryRecords, present: &Present) -> Outdated {
     let (state, calls) = (State::new(plan, records), Calls::of(records, false));
     let ended_at = status(records).and_then(|it| it.finished_at);
+    let present = &Present {
+        ended_at,
+        ..present.clone()
+    };
     let origin = header(records).and_then(|it| it.from.clone());
     let removers = Vec::from_iter(all_reads(records).filter(|it| !it.removed.is_empty()));
     // The run has ended with its own changes, so they do not count.

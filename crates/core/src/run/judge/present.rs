@@ -54,6 +54,8 @@ pub struct Present {
     /// For each [`Reads::shell`], the variables that differ. The empty name has those for attempts without a record.
     pub variables: BTreeMap<String, BTreeSet<String>>,
     pub stamps: BTreeMap<String, Stamp>,
+    /// The end of the run that has done the work. It has not made any later change.
+    pub ended_at: Option<Timestamp>,
 }
 
 /// The step whose record is compared.
@@ -79,8 +81,14 @@ impl Present {
                 add_file(&mut changes, path.trim_end_matches("**"));
             }
         }
-        let gone = reads.written.iter().find(|it| self.is_missing(it));
-        changes.undone = gone.map(|path| format!("it has written {path}, which is gone"));
+        changes.undone = reads.written.iter().find_map(|path| {
+            let state = match self.stamps.get(path)?.changed_at {
+                None => "is gone",
+                Some(at) if at > self.ended_at? => "has changed since its run",
+                Some(_) => return None,
+            };
+            Some(format!("it has written {path}, which {state}"))
+        });
         changes
     }
 

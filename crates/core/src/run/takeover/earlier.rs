@@ -20,7 +20,7 @@ use crate::run::record::{Record, RunHeader, StepRecord, StepState};
 use crate::run::records::{MemoryRecords, Records};
 use crate::run::result::Reuse;
 use crate::run::scope::Scope;
-use crate::run::state::{State, header, reads_of};
+use crate::run::state::{State, header, reads_of, status};
 
 /// See `_parts` in `_shipping/code.py`.
 const ALL_CODE: &str = "code";
@@ -36,8 +36,7 @@ pub struct Earlier {
     /// The counterparts of the instances of the new run.
     paired: BTreeMap<Instance, Instance>,
     effects: Effects,
-    /// Set this before the first comparison.
-    pub present: Present,
+    present: Present,
 }
 
 /// What an earlier run has for a step.
@@ -94,6 +93,15 @@ impl Earlier {
             effects,
             present: Present::default(),
         })
+    }
+
+    /// Must be called before the first comparison.
+    pub fn set_present(&mut self, present: Present) {
+        let ended_at = status(&self.records).and_then(|it| it.finished_at);
+        self.present = Present {
+            ended_at,
+            ..present
+        };
     }
 
     pub fn header(&self) -> &RunHeader {

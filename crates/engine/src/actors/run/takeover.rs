@@ -144,7 +144,7 @@ impl RunActor {
                     let files = Box::pin(present::files(&node, old, bundle.as_deref())).await?;
                     let mut wanted = Wanted::of(all_reads(it.records()));
                     wanted.earlier = Some(it.header().id.clone());
-                    it.present = wanted.look(&node, &run, files).await;
+                    it.set_present(wanted.look(&node, &run, files).await);
                 }
                 if let Some(stores) = &node.options().stores {
                     for it in &all {

@@ -82,11 +82,13 @@ class Observer:
     def _give_up(self) -> None:
         """Marks the report as incomplete. This needs no descriptor and no space, and later entries do not undo it."""
         file, self._file = self._file, ""
-        for mark in (lambda: os.truncate(file, _TOO_LONG), lambda: os.unlink(file)):
+        try:
+            os.truncate(file, _TOO_LONG)
+        except OSError:
             try:
-                return mark()
+                os.unlink(file)
             except OSError:
-                continue
+                return
 
     def note(self, entry: str) -> None:
         entry = entry if len(self._seen) < _MAX_ENTRIES else "!"
@@ -156,7 +158,7 @@ class Observer:
             path = unquote(urlsplit(path).path)
         if path not in ("", ":memory:"):
             self.note_path("p", path)
-            self.note_path("p", f"{path}-wal")
+            self.note_path("p", f"{os.path.realpath(path) if os.path.islink(path) else path}-wal")
 
     def _linked(self, source: Any, link: Any, *folders: int) -> None:
         """Reads through a link do not name the real path."""
@@ -302,7 +304,7 @@ class _Expansion(_Probe):
     def __call__(self, path: Any, *more: Any, **named: Any) -> Any:
         found, caller = self.__wrapped__(path, *more, **named), sys._getframe().f_back
         if caller and str(caller.f_globals.get("__name__")).startswith(("pyarrow.", "polars.")):
-            start, pattern, _ = os.fsdecode(found).partition("*")
+            start, pattern, _ = os.fsdecode(found).split("file://")[-1].partition("*")
             observer._note_data("p", os.path.dirname(start) or "." if pattern else start)
         return found
 
