@@ -101,11 +101,27 @@ fn succeeded(result: TaskResult) -> Outcome {
     }
 }
 
+/// Removes the colors of a step's text, and anything else that would control a terminal.
+fn printable(text: &str) -> String {
+    let mut parts = text.split("\x1b[");
+    let first = parts.next();
+    let rest = parts.map(|it| {
+        let end = it.trim_start_matches(|it| matches!(it, '0'..='?'));
+        end.strip_prefix(|it: char| it.is_ascii_alphabetic())
+            .unwrap_or(it)
+    });
+    String::from_iter(first.into_iter().chain(rest)).replace(
+        |it: char| it.is_control() && !matches!(it, '\n' | '\t'),
+        " ",
+    )
+}
+
 /// Removes the words for release 0.4, and truncates the message to its limit, between two characters.
 fn tidy(mut failure: Failure) -> Failure {
     if failure.cause == Some(FailureCause::NotStarted) {
         failure.message = failure.message.replacen(Failure::FREE_IN_0_4, "", 1);
     }
+    failure.message = printable(&failure.message);
     let mut end = failure.message.len().min(Failure::MAX_MESSAGE_BYTES);
     while !failure.message.is_char_boundary(end) {
         end -= 1;
@@ -140,6 +156,13 @@ mod tests {
                 counts
             );
         }
+    }
+
+    #[test]
+    fn reason_cannot_control_a_terminal() {
+        let text = "\x1b[1;35mbad\x1b[0m row\r\n\t\x1b]0;title\x07\u{9b}2J";
+        let failure = tidy(Failure::new(FailureClass::Step, text));
+        assert_eq!(failure.message, "bad row \n\t ]0;title  2J");
     }
 
     fn failure(class: FailureClass) -> Failure {
