@@ -29,6 +29,17 @@ pub fn client_builder() -> ClientBuilder {
     builder
 }
 
+/// Builds a client. On a system without certificate authorities, it trusts none, and still works for plain HTTP.
+///
+/// # Errors
+/// An error of `builder`, or its settings are invalid.
+pub fn build<E: From<reqwest::Error>>(
+    builder: impl Fn() -> Result<ClientBuilder, E>,
+) -> Result<reqwest::Client, E> {
+    let built = builder()?.build();
+    built.or_else(|_| Ok(builder()?.tls_certs_only([]).build()?))
+}
+
 /// The proxies of a process.
 pub struct Proxies {
     http: Option<String>,

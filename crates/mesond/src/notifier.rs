@@ -51,9 +51,8 @@ impl Targets {
         let url = config.http.advertise.first();
         let own_page = url.map(|url| format!("{}/runs/{{run}}", url.trim_end_matches('/')));
         // A redirect could lead to another service of the operator's network.
-        let client = meson_http::client_builder()
-            .redirect(Policy::none())
-            .build();
+        let client =
+            meson_http::build(|| anyhow::Ok(meson_http::client_builder().redirect(Policy::none())));
         Ok(Self {
             targets: targets.collect::<anyhow::Result<_>>()?,
             client: client.context("cannot create the HTTP client for notifications")?,

@@ -45,12 +45,11 @@ pub(crate) fn exporter(config: &Config) -> anyhow::Result<Option<(Traces, Export
     let Some(Collector { url, headers }) = collector else {
         return Ok(None);
     };
-    let client = meson_http::client_builder()
-        .default_headers(headers)
-        .redirect(Policy::none())
-        .timeout(TIME_LIMIT)
-        .build()
-        .context("cannot create the HTTP client for traces")?;
+    let client = meson_http::build(|| {
+        let builder = meson_http::client_builder().default_headers(headers.clone());
+        anyhow::Ok(builder.redirect(Policy::none()).timeout(TIME_LIMIT))
+    })
+    .context("cannot create the HTTP client for traces")?;
     let (queue, spans) = mpsc::channel(QUEUE);
     let cluster = config.node.cluster.clone();
     let exporter = Exporter {

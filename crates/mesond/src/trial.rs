@@ -66,12 +66,13 @@ fn workflow(pool: &str) -> Value {
 
 /// Returns a client that trusts these CA certificates. `None`: those of the system.
 pub(crate) fn client(authority: Option<String>) -> reqwest::Result<reqwest::Client> {
-    let builder = meson_http::client_builder().timeout(REQUEST_TIMEOUT);
+    let builder = || meson_http::client_builder().timeout(REQUEST_TIMEOUT);
     match authority {
-        Some(pem) => builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem.as_bytes())?),
-        None => builder,
+        Some(pem) => builder()
+            .tls_certs_only(reqwest::Certificate::from_pem_bundle(pem.as_bytes())?)
+            .build(),
+        None => meson_http::build(|| Ok(builder())),
     }
-    .build()
 }
 
 impl Trial {

@@ -42,10 +42,7 @@ impl Clients {
     /// # Errors
     /// The system does not allow HTTP clients.
     pub fn new() -> Result<Self, reqwest::Error> {
-        // The image of a container may have no certificate authorities. Then this client trusts none.
-        let system = builder()
-            .build()
-            .or_else(|_| builder().tls_certs_only([]).build())?;
+        let system = meson_http::build::<reqwest::Error>(|| Ok(builder()))?;
         Ok(Self {
             system,
             cluster: Mutex::default(),

@@ -44,7 +44,7 @@ pub fn http_client(
     connect_timeout: Duration,
     tls: Option<&Tls>,
 ) -> Result<reqwest::Client, HttpClientError> {
-    Ok(builder(connect_timeout, tls)?.build()?)
+    meson_http::build(|| builder(connect_timeout, tls))
 }
 
 /// Creates a client that does not verify the server. Executors use it for the agent that started
