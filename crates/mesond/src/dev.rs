@@ -258,7 +258,7 @@ fn processors() -> usize {
 }
 
 fn memory_mib() -> u64 {
-    meson_procfs::machine_memory().map_or(4096, |bytes| bytes >> 20)
+    meson_procfs::usable_memory().map_or(4096, |bytes| bytes >> 20)
 }
 
 /// Each agent offers the whole machine, so that one step can use it. The broker limits the sums of processors and memory.

@@ -1,5 +1,7 @@
 //! The processes of this machine, read from `/proc`.
 
+mod allowance;
+
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::fs;
@@ -8,6 +10,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use procfs_core::FromRead;
+
+pub use self::allowance::usable_memory;
 
 /// Fields of `/proc/PID/stat`: <https://man7.org/linux/man-pages/man5/proc_pid_stat.5.html>.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

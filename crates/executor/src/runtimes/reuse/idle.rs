@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use meson_core::resources::Resources;
-use meson_procfs::machine_memory;
+use meson_procfs::usable_memory;
 use tokio::time::{Instant, sleep_until};
 
 use super::Key;
@@ -68,7 +68,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 
 impl IdleProcesses {
     pub(super) fn new(keep: Duration, is_limited: bool) -> Self {
-        let spare = machine_memory().filter(|_| !is_limited);
+        let spare = usable_memory().filter(|_| !is_limited);
         let state = State {
             spare: spare.unwrap_or(0) / SHARE_OF_MACHINE,
             ..State::default()
