@@ -395,6 +395,37 @@ workflow(name = "who", flow = start >> (who | of_ml) >> end)
 }
 
 #[test]
+fn variables_describe_the_step_and_its_own_gpus() {
+    let Some((_slurm, dev)) = start(&TWO) else {
+        return;
+    };
+    let seen = dev.data().join("seen");
+    let script = format!(
+        r#"
+line = "echo $MESON_STEP tasks=$SLURM_NTASKS own=$CUDA_VISIBLE_DEVICES"
+of_job = " $(grep -z ^CUDA_VISIBLE /proc/$PPID/environ) >> {seen}"
+one = command(run = line + of_job, resources = {{"cpus": 1, "mem": "100m", "gpus": 2}})
+pair = command(run = line + of_job, resources = {{"cpus": 1, "mem": "100m", "gpus": 1}}, gang = gang(tasks = 2))
+workflow(name = "devices", flow = one >> pair)
+"#,
+        seen = seen.display()
+    );
+    dev.succeeds(&dev.submit(&dev.file("devices", &script), &[]));
+    let text = std::fs::read_to_string(&seen).unwrap();
+    let mut lines = Vec::from_iter(text.lines());
+    lines.sort_unstable();
+    let expected = [
+        "one tasks= own=0,1",
+        "pair tasks=2 own=0",
+        "pair tasks=2 own=1",
+    ];
+    assert_eq!(
+        lines,
+        expected.map(|it| format!("{it} CUDA_VISIBLE_DEVICES=0,1"))
+    );
+}
+
+#[test]
 fn gang_gets_one_job_on_several_nodes() {
     let Some((slurm, dev)) = start(&TWO) else {
         return;

@@ -275,6 +275,8 @@ fn inherited() -> impl Iterator<Item = (OsString, OsString)> {
         "LC_ALL",
         "TZ",
         "SLURM_CONF",
+        "SLURM_CONF_SERVER",
+        "LD_LIBRARY_PATH",
     ]
     .into_iter()
     .filter_map(|name| Some((OsString::from(name), std::env::var_os(name)?)))

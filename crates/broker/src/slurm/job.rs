@@ -76,6 +76,19 @@ pub(super) fn describe(
     let (spec, amounts) = (&payload.spec, amounts(info, pool.executor_mib));
     let is_gang = !spec.gang.is_single();
     let mut command = Vec::new();
+    // With these variables, `srun` confines each task to its own GPUs, but NCCL opens those of the others too:
+    // https://github.com/NVIDIA/nccl/issues/1066. With `--gpu-bind=none`, Slurm 22.05 would list no GPU at all.
+    let shares_gpus = is_gang && amounts.gpus > 0 && !spec.gang.distinct_agents;
+    if shares_gpus {
+        let unset = [
+            "/usr/bin/env",
+            "-u",
+            "SLURM_GPUS_PER_TASK",
+            "-u",
+            "SLURM_TRES_PER_TASK",
+        ];
+        command.extend(unset.map(str::to_owned));
+    }
     if is_gang {
         let srun = pool
             .commands
@@ -99,6 +112,8 @@ pub(super) fn describe(
         );
     }
     command.push("/usr/bin/env".to_owned());
+    // The executor then chooses the GPUs of its task.
+    command.extend(shares_gpus.then(|| format!("SLURM_GPUS_PER_TASK={}", amounts.gpus)));
     command.extend(
         pool.executor_variables
             .iter()

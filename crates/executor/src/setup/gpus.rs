@@ -50,7 +50,8 @@ impl Claim {
         let listed = LIST.get_or_try_init(|| async { list().await.ok_or(()) });
         let shells = settings.shells.as_ref().filter(|_| !settings.is_job);
         let of_user = shells.and_then(|it| shell::read(it, &spec.task.run).remove(VISIBLE));
-        let allowed = of_user.or_else(|| std::env::var(VISIBLE).ok());
+        let of_task = super::slurm::own_gpus(spec, VISIBLE).filter(|_| settings.is_job);
+        let allowed = of_user.or(of_task).or_else(|| std::env::var(VISIBLE).ok());
         let all = parse(listed.await.map_or(&[], Vec::as_slice), allowed.as_deref());
         if all.len() < count {
             let is_chosen = settings.is_job && !is_container;

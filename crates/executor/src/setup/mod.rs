@@ -6,4 +6,5 @@ pub mod library;
 pub(crate) mod models;
 pub mod python;
 pub mod secrets;
+pub(crate) mod slurm;
 pub mod storage;

@@ -19,7 +19,7 @@ use crate::process::{Program, which};
 use crate::runtimes::spark::{self, find::Spark};
 use crate::settings::Settings;
 use crate::setup::library;
-use crate::setup::python;
+use crate::setup::{python, slurm};
 use crate::telemetry::logs::capture::Log;
 
 type Env = BTreeMap<String, String>;
@@ -84,6 +84,7 @@ pub(super) async fn plan(
     log: &Log,
 ) -> Result<Plan, TaskFailure> {
     let mut env = context.inherited.of(&spec.task.run, &context.settings);
+    slurm::fit_variables(spec, context.settings.is_job, &mut env);
     env.extend(environment::for_step(spec, artifacts, layout)?);
     // Spark divides the cores among its own tasks.
     if !matches!(spec.kind, LaunchKind::Spark { .. }) {
