@@ -16,7 +16,11 @@ metadata: { name: meson, namespace: "meson" }
 # Source: meson/templates/config.yaml
 apiVersion: v1
 kind: ConfigMap
-metadata: { name: meson-config, namespace: "meson" }
+metadata:
+  name: meson-config
+  namespace: "meson"
+  # The volumes outlive the release, and the next installation must fit their data.
+  annotations: { helm.sh/resource-policy: keep }
 data:
   founded: cluster=example,coordinators=3,ownSecrets=true,store.url=s3://example-bucket/meson
   test.star: |
@@ -125,7 +129,7 @@ spec:
     metadata:
       labels: { app: meson }
       # A new configuration replaces the Pods.
-      annotations: { checksum/config: "34948fe13e34c13fd6d5d4352f9562ca87b046df263e01dc05375581ec1efd3d" }
+      annotations: { checksum/config: "8a2c4fc32dd5158691884137a9fe52079d7054ede5b6a27c228d687289692191" }
     spec:
       serviceAccountName: meson
       terminationGracePeriodSeconds: 60

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use meson_tests::{needs, root, text};
+use meson_tests::{kubernetes::Kubernetes, needs, root, text};
 
 /// Runs a script next to the chart. `helm` is the folder of that program.
 fn shell(helm: &Path, script: &str) -> String {
@@ -41,6 +41,46 @@ fn chart_renders_the_manifest_and_refuses_bad_values() {
             "helm template chart --set image=a,stepImage=b --set {values}"
         ));
         assert!(output.contains(expected), "{output}");
+    }
+}
+
+#[test]
+fn trial_and_mistyped_bucket_are_no_dead_end() {
+    let Some((helm, cluster)) = needs::from_conda("MESON_HELM", "helm").zip(Kubernetes::start())
+    else {
+        return;
+    };
+    let (config, programs) = (cluster.kubeconfig("admin"), Kubernetes::programs().unwrap());
+    let run = |script: &str| {
+        let (config, programs) = (config.display(), programs.display());
+        shell(
+            &helm,
+            &format!("export KUBECONFIG={config} PATH=$PATH:{programs}; {script}"),
+        )
+    };
+    let expect = |command: &str, values: &str, expected: &str| {
+        let chart = "meson chart -n default --set image=a,stepImage=b,running=none";
+        let output = run(&format!("helm {command} {chart} --set '{values}'"));
+        assert!(output.contains(expected), "{output}");
+        output
+    };
+    expect("install", "coordinators=1", "STATUS: deployed");
+    run("helm uninstall meson -n default");
+    let refusal = expect("install", "store.url=s3://tpyo", "has left its data");
+    let remedy = refusal.split_once("To discard it: ").unwrap().1;
+    run(remedy.lines().next().unwrap());
+    expect("install", "store.url=s3://tpyo", "STATUS: deployed");
+    expect(
+        "upgrade",
+        "store.url=s3://typo",
+        "set store.mistyped=s3://tpyo",
+    );
+    let values = "store.url=s3://typo,store.mistyped=s3://tpyo,zones={eu-1a,eu-1b},\
+                  tolerations[0].key=reserved,serviceAccount.annotations.role=writer";
+    expect("upgrade", values, "STATUS: deployed");
+    let stored = run("kubectl -n default get statefulset/meson serviceaccount/meson -o yaml");
+    for expected in ["- eu-1b", "maxSkew: 1", "key: reserved", "role: writer"] {
+        assert!(stored.contains(expected), "{expected}: {stored}");
     }
 }
 

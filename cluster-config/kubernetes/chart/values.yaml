@@ -20,6 +20,8 @@ store:
   secret: ""
   # Set it when a release without `url` gets one, and keep it. The data of such a release is in a subfolder of each volume.
   beganOnVolume: false
+  # To correct `url` in an upgrade, set the wrong one here. No file is copied from there.
+  mistyped: ""
 
 # With true, you create the Secrets meson-certificates and meson-secret from the files of `mesonctl certs init`.
 ownSecrets: false
@@ -33,6 +35,14 @@ resources:
 volume:
   size: 20Gi
   storageClass: ""
+# As in a Pod. Those of steps go into `podTemplate`.
+tolerations: []
+# Spreads the coordinators evenly over the nodes with these values of topology.kubernetes.io/zone. Set it at the installation,
+# because most volumes cannot leave their zone.
+zones: []
+serviceAccount:
+  # For the account `meson` of the coordinators, like eks.amazonaws.com/role-arn.
+  annotations: {}
 
 # Further keys and tables of `[[pool]]`. Without `[pool.nodes]`, the account needs a ClusterRole to list the nodes.
 pool: |

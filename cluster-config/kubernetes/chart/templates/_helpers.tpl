@@ -18,6 +18,9 @@ securityContext:
   runAsGroup: 65534
   fsGroup: 65534
   seccompProfile: { type: RuntimeDefault }
+{{- with .Values.tolerations }}
+tolerations: {{ toJson . }}
+{{- end }}
 {{- with .Values.pullSecrets }}
 imagePullSecrets:
   {{- range . }}

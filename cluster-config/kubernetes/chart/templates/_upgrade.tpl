@@ -61,11 +61,17 @@
   {{- end }}
 
   {{- $url := get $old "store.url" }}
-  {{- if and $url (not (contains (printf "\nurl = %q" $values.store.url) $config)) }}
-    {{- fail (printf "an upgrade cannot move the files to another store; keep store.url=%s" $url) }}
+  {{- if and $url (ne $url (toString $values.store.mistyped)) (not (contains (printf "\nurl = %q" $values.store.url) $config)) }}
+    {{- fail (printf "an upgrade cannot move the files to another store; keep store.url=%s. If it never got a file, set store.mistyped=%s" $url $url) }}
   {{- end }}
   {{- $began := or (not $url) (hasKey $files "volume.toml") }}
   {{- if and $values.store.url (ne $began (not (empty $values.store.beganOnVolume))) }}
     {{- fail (printf "the coordinators would not find their data on the volumes; set store.beganOnVolume=%t, and %s" $began $guide) }}
   {{- end }}
+{{- end }}
+
+{{/* The commands that delete what `helm uninstall` keeps. */}}
+{{- define "meson.discard" -}}
+kubectl -n {{ .Release.Namespace }} delete pvc -l app=meson && kubectl -n {{ .Release.Namespace }} delete --ignore-not-found configmap/meson-config
+{{- if not .Values.ownSecrets }} secret/meson-certificates secret/meson-secret{{ end }}
 {{- end }}

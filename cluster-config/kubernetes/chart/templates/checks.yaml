@@ -17,6 +17,10 @@
   {{- fail "running must be all, none, or the number of a Pod" }}
 {{- end }}
 {{- with lookup "v1" "ConfigMap" $namespace "meson-config" }}
+  {{- $founded := printf "cluster=%s,coordinators=%d,ownSecrets=%v,store.url=%s" $.Values.cluster $count $.Values.ownSecrets $.Values.store.url }}
+  {{- if and $.Release.IsInstall .data.founded (ne .data.founded $founded) }}
+    {{- fail (printf "an earlier release has left its data; to continue it, install with %s, and then upgrade. To discard it: %s" .data.founded (include "meson.discard" $)) }}
+  {{- end }}
   {{- if .data.founded }}
     {{- include "meson.checkUpgrade" (list $ .data) }}
   {{- end }}

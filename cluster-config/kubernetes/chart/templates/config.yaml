@@ -2,7 +2,11 @@
 {{- $count := include "meson.count" . -}}
 apiVersion: v1
 kind: ConfigMap
-metadata: { name: meson-config, namespace: {{ quote $namespace }} }
+metadata:
+  name: meson-config
+  namespace: {{ quote $namespace }}
+  # The volumes outlive the release, and the next installation must fit their data.
+  annotations: { helm.sh/resource-policy: keep }
 data:
   founded: cluster={{ .Values.cluster }},coordinators={{ $count }},ownSecrets={{ .Values.ownSecrets }},store.url={{ .Values.store.url }}
   {{- with .Values.region }}

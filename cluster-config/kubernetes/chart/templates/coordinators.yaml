@@ -32,7 +32,20 @@ spec:
       serviceAccountName: meson
       terminationGracePeriodSeconds: 60
       {{- include "meson.pod" . | nindent 6 }}
+      {{- if .Values.zones }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector: { matchLabels: { app: meson } }
+      {{- end }}
       affinity:
+        {{- with .Values.zones }}
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions: [{ key: topology.kubernetes.io/zone, operator: In, values: {{ toStrings . | toJson }} }]
+        {{- end }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100

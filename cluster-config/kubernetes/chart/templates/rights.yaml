@@ -1,6 +1,6 @@
 apiVersion: v1
 kind: ServiceAccount
-metadata: { name: meson, namespace: {{ .Release.Namespace | quote }} }
+metadata: { name: meson, namespace: {{ .Release.Namespace | quote }}{{ with (.Values.serviceAccount).annotations }}, annotations: {{ toJson . }}{{ end }} }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
