@@ -45,6 +45,7 @@ pub(crate) async fn save(
             checkpoint,
             score,
             logged,
+            left,
             reads,
         },
     ) = (task_id(&task)?, body.into_inner());
@@ -61,8 +62,8 @@ pub(crate) async fn save(
     });
     let logged = logged.transpose()?;
     let (mut folder, mut stored, owner) = (None, None, owner_of(caller));
-    if let Some(checkpoint) = checkpoint {
-        let digest = digest(&checkpoint.digest)?;
+    let find = async |text: &str| {
+        let digest = digest(text)?;
         let found = sight.locate(&state.stores, &place, &digest, &owner).await?;
         let found = found.ok_or_else(|| {
             let problem = format!("the store does not contain {digest}");
@@ -74,8 +75,16 @@ pub(crate) async fn save(
             )
         })?;
         let (hash, bytes) = (digest.to_hex(), Bytes(found.blob.bytes));
-        folder = Some((checkpoint.number, SavedFolder { hash, bytes }));
-        stored = Some((checkpoint.number, digest, bytes.0));
+        Ok::<_, Refusal>((digest, SavedFolder { hash, bytes }))
+    };
+    if let Some(left) = left {
+        let (_, files) = find(&left).await?;
+        state.engine.leave_files(task.clone(), files).await?;
+    }
+    if let Some(checkpoint) = checkpoint {
+        let (digest, saved) = find(&checkpoint.digest).await?;
+        stored = Some((checkpoint.number, digest, saved.bytes.0));
+        folder = Some((checkpoint.number, saved));
     }
     let saved = state
         .engine

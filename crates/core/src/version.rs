@@ -97,6 +97,8 @@ impl ClusterVersion {
     pub const LOCAL_READS: Self = Self::V5;
     /// Attempts record what they read, and a user can overrule the judge of earlier work.
     pub const OBSERVED_READS: Self = Self::V5;
+    /// A script keeps its files also without a success.
+    pub const LEFT_FILES: Self = Self::V5;
     /// Bundles and cached results are in the group of their run.
     pub const REGIONAL_DATA: Self = Self::V5;
     /// The topology names the pools and the stores.

@@ -235,6 +235,9 @@ pub struct SaveTraining {
     /// The steps and the values of its metric since the last request. Without it, each checkpoint is an epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged: Option<Vec<LoggedScore>>,
+    /// The digest of the folder with the files of an attempt that ends without a success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left: Option<String>,
     /// With a checkpoint: what the attempt has read up to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
@@ -266,6 +269,9 @@ pub struct TrainingState {
     pub checkpoints: u32,
     /// Whether the search has stopped the trial.
     pub is_paused: bool,
+    /// Whether the run has recorded the folder `left`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_left_files: bool,
     /// Whether the trial logs each epoch after its checkpoint.
     #[serde(default)]
     pub logs_late: bool,

@@ -505,6 +505,11 @@ pub struct ProducedArtifact {
     pub shared: bool,
 }
 
+/// The output with the files that a script has written.
+pub const KEPT_FILES: &str = "files";
+/// A file in that output with the deletions of the script. Only later scripts need it.
+pub const KEPT_CHANGES: &str = ".meson-changes";
+
 /// The program of a step. Other step functions of the workflow language, such as `python`, compile
 /// to these.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -114,6 +114,13 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
             end,
             ..
         } => measured(records, instance, *asked_mem, usage, *end),
+        RunEvent::FilesLeft {
+            instance, folder, ..
+        } => with_step(records, instance, |step| {
+            let mut files = folder.artifact();
+            files.name = crate::definition::KEPT_FILES.to_owned();
+            step.left = Some(Box::new(files));
+        }),
         RunEvent::ReportWritten { instance, .. } => {
             with_step(records, instance, |step| step.has_report = true)
         }
@@ -434,6 +441,7 @@ fn begin(
         usage: None,
         skipped_by: None,
         has_report: false,
+        left: None,
         reuse: None,
         training,
     };

@@ -199,6 +199,12 @@ pub enum RunEvent {
         usage: Usage,
         end: MeasuredEnd,
     },
+    /// The attempt ends without a success, and has stored the files that it has written.
+    FilesLeft {
+        instance: Instance,
+        attempt: Attempt,
+        folder: SavedFolder,
+    },
     /// The attempt has written the first version of a report.
     ReportWritten {
         instance: Instance,
@@ -422,6 +428,7 @@ impl RunEvent {
             | Self::Resumed { .. }
             | Self::StepHeld { .. }
             | Self::SkipRequested { .. } => ClusterVersion::RUN_CONTROL,
+            Self::FilesLeft { .. } => ClusterVersion::LEFT_FILES,
             Self::ReportWritten { .. } => ClusterVersion::REPORTS,
             Self::ResultSearched { .. } => ClusterVersion::STORED_RESULTS,
             Self::KillRequested {
@@ -512,6 +519,7 @@ impl RunEvent {
             | Self::AttemptLaunching { instance, .. }
             | Self::AttemptRunning { instance, .. }
             | Self::AttemptUnreachable { instance, .. }
+            | Self::FilesLeft { instance, .. }
             | Self::ReportWritten { instance, .. }
             | Self::CheckpointSaved { instance, .. }
             | Self::TrialScored { instance, .. }

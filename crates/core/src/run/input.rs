@@ -91,6 +91,12 @@ pub enum Input {
         /// The reason, if it is not only the agent.
         reason: Option<String>,
     },
+    /// An attempt that ends without a success has stored the files that it has written.
+    FilesLeft {
+        instance: Instance,
+        attempt: Attempt,
+        folder: SavedFolder,
+    },
     /// The attempt has written a report. It may have done this before.
     ReportWritten {
         instance: Instance,
@@ -197,6 +203,7 @@ impl Input {
             | Self::Pause { .. }
             | Self::Resume { .. }
             | Self::Skip { .. } => ClusterVersion::RUN_CONTROL,
+            Self::FilesLeft { .. } => ClusterVersion::LEFT_FILES,
             Self::ReportWritten { .. } => ClusterVersion::REPORTS,
             _ => ClusterVersion::BASE,
         }

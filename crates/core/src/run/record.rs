@@ -517,6 +517,9 @@ pub struct StepRecord {
     /// `None`: no attempt has saved a checkpoint or a score.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub training: Option<Box<Training>>,
+    /// The files of the newest attempt, if it has not succeeded. Users can fetch them, but no step gets them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left: Option<Box<crate::expression::ArtifactRef>>,
 }
 
 impl StepRecord {

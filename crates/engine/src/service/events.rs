@@ -285,6 +285,11 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             );
             ("attempt_measured", Some(*attempt), text)
         }
+        RunEvent::FilesLeft { attempt, .. } => (
+            "files_left",
+            Some(*attempt),
+            "stored the files that it has written".to_owned(),
+        ),
         RunEvent::ReportWritten { attempt, .. } => (
             "report_written",
             Some(*attempt),

@@ -14,7 +14,7 @@ use meson_protocol::calls::{Answer, Exchange};
 use meson_protocol::task::{ExecutorMessage, TrainingState};
 
 use super::Engine;
-use crate::actors::calls::attempts::{JoinGang, MarkReport, TellStep};
+use crate::actors::calls::attempts::{JoinGang, LeaveFiles, MarkReport, TellStep};
 use crate::actors::calls::dynamic::CallSteps;
 use crate::actors::calls::training::Save;
 use crate::foundation::error::EngineError;
@@ -76,6 +76,16 @@ impl Engine {
     pub async fn report_written(&self, task: TaskId) -> Result<(), EngineError> {
         let key = ShardKey::run(&task.run);
         self.node.ask(&key, MarkReport { task }).await
+    }
+
+    /// Records the files of a task that ends without a success.
+    ///
+    /// # Errors
+    /// An upgrade is not finished, or the run's shard is unavailable.
+    pub async fn leave_files(&self, task: TaskId, folder: SavedFolder) -> Result<(), EngineError> {
+        let key = ShardKey::run(&task.run);
+        self.node.require(ClusterVersion::LEFT_FILES).await?;
+        self.node.ask(&key, LeaveFiles { task, folder }).await
     }
 
     /// Commits the folder of a task for the checkpoint with this number, and the score and the epochs of a trial.

@@ -29,6 +29,7 @@ impl Scores {
         });
         SaveTraining {
             checkpoint: None,
+            left: None,
             reads: None,
             score: self.last.map(|it| it.1.to_string()),
             logged: Some(logged.collect()),

@@ -13,6 +13,7 @@ use crate::run::limits;
 use crate::run::reads::Reads;
 use crate::run::record::{AttemptPlacement, KillReason, StepPhase, StepRecord, StepState};
 use crate::run::state::header;
+use crate::run::training::SavedFolder;
 use crate::sizing::Usage;
 use crate::units::{Duration, Timestamp};
 
@@ -80,6 +81,24 @@ impl Transition<'_> {
             });
         }
         Ok(())
+    }
+
+    pub(super) fn files_left(
+        &mut self,
+        instance: &Instance,
+        attempt: Attempt,
+        folder: &SavedFolder,
+    ) {
+        let is_first = self.step_record(instance).is_some_and(|record| {
+            record.attempt == attempt && record.phase == StepPhase::Attempt && record.left.is_none()
+        });
+        if is_first {
+            self.emit(RunEvent::FilesLeft {
+                instance: instance.clone(),
+                attempt,
+                folder: folder.clone(),
+            });
+        }
     }
 
     pub(super) fn report_written(&mut self, instance: &Instance, attempt: Attempt) {

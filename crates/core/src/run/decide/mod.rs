@@ -238,6 +238,14 @@ impl Transition<'_> {
                 attempt,
                 reason,
             } => self.unreachable(instance, *attempt, reason.as_deref())?,
+            Input::FilesLeft {
+                instance,
+                attempt,
+                folder,
+            } => {
+                self.check(instance, *attempt)?;
+                self.files_left(instance, *attempt, folder);
+            }
             Input::ReportWritten { instance, attempt } => {
                 self.check(instance, *attempt)?;
                 self.report_written(instance, *attempt);

@@ -222,7 +222,7 @@ fn view_step(state: &State<'_>, node: NodeId) -> Option<StepView> {
             };
             view.usage = record.usage.as_deref().map(UsageView::one);
             view.asked = AskedView::of(&record);
-            view.outputs = outputs(state.records, &instance);
+            view.outputs = outputs_or_left(state.records, &instance, &record);
             view.error = record
                 .failure
                 .as_ref()
@@ -241,6 +241,21 @@ fn view_step(state: &State<'_>, node: NodeId) -> Option<StepView> {
         }
     }
     Some(view)
+}
+
+fn outputs_or_left(
+    records: &dyn Records,
+    instance: &Instance,
+    record: &StepRecord,
+) -> BTreeMap<String, Value> {
+    match record
+        .left
+        .as_ref()
+        .filter(|_| record.skipped_by.is_none() && !record.state.is_success())
+    {
+        Some(files) => [(files.name.clone(), files.to_value())].into(),
+        None => outputs(records, instance),
+    }
 }
 
 fn outputs(records: &dyn Records, instance: &Instance) -> BTreeMap<String, Value> {
@@ -264,7 +279,7 @@ fn view_iteration(
         items: items(plan, records, instance),
         state: record.state.name().to_owned(),
         attempts: record.attempt.0,
-        outputs: outputs(records, instance),
+        outputs: outputs_or_left(records, instance, record),
         error: record
             .failure
             .as_ref()

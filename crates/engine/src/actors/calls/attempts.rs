@@ -4,7 +4,7 @@ use meson_actors::ChildRef;
 use meson_broker::messages::Signal;
 use meson_core::ids::{Attempt, Instance, TaskId};
 use meson_core::run::record::StepPhase;
-use meson_core::run::{AttemptPlacement, Input, LateReport, RunEvent, StepState};
+use meson_core::run::{AttemptPlacement, Input, LateReport, RunEvent, SavedFolder, StepState};
 use meson_core::version::ClusterVersion;
 use tracing::debug;
 
@@ -48,6 +48,33 @@ impl ShardCall<ActorLeader> for MarkReport {
         let input = Input::ReportWritten {
             instance: Instance::new(node, task.path),
             attempt: record.attempt,
+        };
+        let run = task.run;
+        ChangeRun { run, input }.serve(leader).await
+    }
+}
+
+shard_call! {
+    /// See [`Input::FilesLeft`].
+    pub(crate) struct LeaveFiles {
+        pub(crate) task: TaskId,
+        pub(crate) folder: SavedFolder,
+    };
+}
+
+impl ShardCall<ActorLeader> for LeaveFiles {
+    const ACTION: &'static str = "record the files of a step";
+
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
+        let Self { task, folder } = self;
+        let found = StepOf::find(&leader, &leader.read().await?, &task)?;
+        let Some(node) = found.and_then(|it| it.plan.step_named(&task.step)) else {
+            return Ok(());
+        };
+        let input = Input::FilesLeft {
+            instance: Instance::new(node, task.path),
+            attempt: task.attempt,
+            folder,
         };
         let run = task.run;
         ChangeRun { run, input }.serve(leader).await

@@ -113,6 +113,7 @@ impl ShardCall<ActorLeader> for Save {
                 .find(|it| !training.next.contains_key(it)),
             checkpoints: training.checkpoints,
             is_paused: training.is_paused,
+            has_left_files: record.left.is_some(),
             logs_late: training.course.is_some_and(|it| it.logs_late),
         })
     }

@@ -717,6 +717,14 @@ fn continuation() -> Vec<RunEvent> {
                 ..Reads::unknown()
             })),
         },
+        RunEvent::FilesLeft {
+            instance: second.clone(),
+            attempt: Attempt(2),
+            folder: SavedFolder {
+                hash: "4".repeat(64),
+                bytes: units::Bytes(1_024),
+            },
+        },
         RunEvent::ResultsOutdated {
             steps: vec![(second.node, "package six changed".to_owned())],
         },
