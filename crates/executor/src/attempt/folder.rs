@@ -45,12 +45,12 @@ impl Folder {
     }
 
     /// Copies files, folders and links to the new folder `target`, with their times. Blocks the thread.
-    /// Absolute links below `seen_as`, the step's path of this folder, become relative.
-    pub(crate) fn copy_to(&self, target: &Path, seen_as: &Path) -> io::Result<()> {
+    /// Absolute links below `seen_as`, the step's paths of this folder, become relative.
+    pub(crate) fn copy_to(&self, target: &Path, seen_as: &[PathBuf]) -> io::Result<()> {
         self.copy_within(target, seen_as, MAX_DEPTH)
     }
 
-    fn copy_within(&self, target: &Path, seen_as: &Path, depth: usize) -> io::Result<()> {
+    fn copy_within(&self, target: &Path, seen_as: &[PathBuf], depth: usize) -> io::Result<()> {
         let root = PathBuf::from(format!("./{}", "../".repeat(MAX_DEPTH - depth)));
         let depth = depth
             .checked_sub(1)
@@ -67,7 +67,9 @@ impl Folder {
                 Self::open(&from)?.copy_within(&to, seen_as, depth)?;
             } else if kind.is_symlink() {
                 let link = fs::read_link(&from)?;
-                let relative = link.strip_prefix(seen_as).map(|it| root.join(it));
+                let relative = seen_as
+                    .iter()
+                    .find_map(|it| Some(root.join(link.strip_prefix(it).ok()?)));
                 symlink(relative.unwrap_or(link), &to)?;
             } else if kind.is_file() {
                 copy_file(&from, &to)?;
@@ -102,7 +104,7 @@ mod tests {
         assert!(Folder::open(&at("own/link")).is_err());
         Folder::open(&at("own"))
             .unwrap()
-            .copy_to(&at("copy"), Path::new("/seen"))
+            .copy_to(&at("copy"), &["/seen".into()])
             .unwrap();
         assert_eq!(fs::read(at("copy/sub/latest")).unwrap(), b"1");
         assert!(at("copy/link").is_symlink());

@@ -5,7 +5,6 @@
 //! ```
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use meson_artifacts::{BlobRef, Error, Links, fetch, send};
@@ -14,7 +13,7 @@ use meson_protocol::task::{SaveTraining, StoredCheckpoint, TrainingState};
 use super::retention::remove_old;
 use super::{Attempt, checkpoint_note};
 use crate::attempt::folder::Folder;
-use crate::attempt::layout::CHECKPOINT;
+use crate::attempt::layout::Layout;
 use crate::client::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
 use crate::client::downloads::Inputs;
 use crate::client::retry::Retry;
@@ -81,17 +80,23 @@ async fn restore_rank(
 pub(super) struct Snapshot(PathBuf);
 
 impl Snapshot {
-    /// `seen_as` is the value of `MESON_CHECKPOINT`.
+    /// `chosen` is the path of the folder in the working directory. `layout` is that of the step.
     pub(super) async fn take(
-        training: Arc<Folder>,
-        seen_as: PathBuf,
+        layout: Layout,
+        chosen: Option<PathBuf>,
         path: PathBuf,
     ) -> Result<Self, String> {
         let copied = blocking(move || {
             let snapshot = Self(path);
             remove_old(&snapshot.0)?;
             std::fs::create_dir_all(snapshot.0.parent().unwrap_or(Path::new("")))?;
-            Folder::open(&training.entry(CHECKPOINT))?
+            let real = chosen.map_or_else(|| layout.checkpoint(), |it| layout.work().join(it));
+            let seen_as = [&real, &layout.checkpoint()].map(|it| layout.for_step(it));
+            let mut names = real.iter().skip(layout.root().iter().count());
+            names
+                .try_fold(Folder::open(layout.root())?, |at, name| {
+                    Folder::open(&at.entry(name))
+                })?
                 .copy_to(&snapshot.0, &seen_as)
                 .map(|()| snapshot)
         });

@@ -81,6 +81,7 @@ pub(super) async fn outputs(
         all.insert(name.clone(), file_order::reference(&stored, path).await?);
     }
     if declared.len() < spec.outputs.len() {
+        attempt.workdir.check_files(attempt).await?;
         let folder = attempt.workdir.gather(attempt, &secrets.masker()).await?;
         let stored = results.store(workdir::OUTPUT, &folder).await?;
         all.insert(

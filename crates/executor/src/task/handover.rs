@@ -104,7 +104,7 @@ fn copy(container: &Layout, given: &Path, folder: &Path) -> io::Result<(PathBuf,
     fs::create_dir_all(folder)?;
     let target = folder.join(name);
     match Folder::open(&parent.entry(name)) {
-        Ok(inner) => inner.copy_to(&target, given)?,
+        Ok(inner) => inner.copy_to(&target, &[given.to_owned()])?,
         Err(_) => crate::attempt::folder::copy_file(&parent.entry(name), &target)?,
     }
     Ok((source, target))

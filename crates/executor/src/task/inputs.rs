@@ -6,10 +6,11 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use meson_artifacts::{BlobRef, BlobSource, Cached, Digest, Error, External, Wanted, fetch_input};
+use meson_core::definition::{KEPT_CHANGES, KEPT_FILES};
 use meson_core::expression::ArtifactRef;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
-use super::{Attempt, external, file_order, parts};
+use super::{Attempt, external, file_order, parts, workdir};
 use crate::attempt::render::{LocalArtifacts, key};
 use crate::client::downloads::Inputs;
 use crate::client::meter::Direction;
@@ -116,6 +117,9 @@ pub(super) async fn provide(
         // Other paths and links lead to the cache.
         if artifact.directory && !is_kept && path.starts_with(&folder) && !folder.is_symlink() {
             file_order::restore(&payload.spec, &artifact, path.clone()).await?;
+            if name == KEPT_FILES && !payload.spec.inputs.contains_key(workdir::EARLIER_FILES) {
+                let _ = fs::remove_file(path.join(KEPT_CHANGES));
+            }
         }
         if let Some(data) = external::read(&path) {
             let folder = PathBuf::from(format!("{}-data", folder.display()));

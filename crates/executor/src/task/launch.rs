@@ -70,6 +70,9 @@ pub(super) async fn run(
     plan.program
         .env
         .extend(environment::of_cluster(attempt.payload));
+    if let Some(folder) = attempt.workdir.in_place.get() {
+        plan.program.directory.clone_from(folder);
+    }
     plan.program.secrets.clone_from(secrets.variables());
     if Python::of(spec).is_some() {
         plan.program.env.insert(START.to_owned(), name.to_owned());

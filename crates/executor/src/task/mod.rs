@@ -4,8 +4,8 @@
 //! 2. `launch` starts its `program` under a `supervisor`: cold, forked, with the `warm_runner`, or in a container.
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
 //!    The `watchdog` notices if the step hangs. `moments` receives the faults of a chaos test.
-//! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other `written` files.
-//!    `observing` adds what the step has read.
+//! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other written files.
+//!    Without a success, `salvage` stores them. `observing` adds what the step has read.
 //!
 //! The worker sends [`TaskEvent`](crate::attempt::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
@@ -31,12 +31,12 @@ mod project;
 mod reason;
 mod results;
 mod retention;
+mod salvage;
 mod supervisor;
 mod training;
 mod warm_runner;
 mod watchdog;
 mod workdir;
-mod written;
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -299,6 +299,9 @@ impl Attempt<'_> {
             && let Some(failure) = &mut result.failure
         {
             failure.message = secrets.masker().mask(&failure.message);
+        }
+        if self.workdir.keeps() {
+            Box::pin(salvage::store(self, &outcome, &secrets.masker(), stop)).await;
         }
         let succeeded = matches!(&outcome, Outcome::Completed(it) if it.failure.is_none());
         self.workdir

@@ -91,6 +91,9 @@ pub(super) async fn reads(
         true => read(),
         false => blocking(read).await.ok()?,
     };
+    if attempt.workdir.in_place.get().is_some() {
+        reads.add_unlisted_data();
+    }
     // The key of the step has these.
     reads.variables.retain(|it| !spec.env.contains_key(it));
     if spec.uses_secrets && reads.names().any(|it| secrets.mask(it) != it) {

@@ -105,7 +105,9 @@ impl<'a> Training<'a> {
         let watchdog = Watchdog::new(attempt, masker.clone());
         let metrics = Metrics::new(
             Arc::clone(&folder),
-            attempt.layout,
+            attempt
+                .workdir
+                .roots(&attempt.layout.of_step(&attempt.payload.spec)),
             attempt.logs,
             masker.clone(),
             now(),
@@ -380,8 +382,8 @@ impl<'a> Training<'a> {
             self.watchdog.set_saving(true);
             let copy = context.settings.sandbox.join("saving").join(events.task());
             let snapshot = Snapshot::take(
-                Arc::clone(&self.folder),
-                layout.for_step(&layout.checkpoint()),
+                layout.of_step(spec),
+                self.attempt.workdir.checkpoint.get().cloned(),
                 copy,
             )
             .await;

@@ -16,7 +16,7 @@ use meson_protocol::files::open_file;
 use meson_protocol::task::SaveTraining;
 
 use crate::attempt::folder::Folder;
-use crate::attempt::layout::{Layout, METRICS};
+use crate::attempt::layout::METRICS;
 use crate::attempt::masking::Masker;
 use crate::client::coordinators::Coordinators;
 use crate::telemetry::curve_names::CurveNames;
@@ -117,7 +117,7 @@ impl Metrics {
     /// `now` is the start of the step.
     pub(crate) fn new(
         training: Arc<Folder>,
-        layout: &Layout,
+        roots: [PathBuf; 2],
         logs: &Logs,
         masker: Masker,
         now: SystemTime,
@@ -130,7 +130,7 @@ impl Metrics {
         Self {
             training,
             offset: 0,
-            roots: [layout.work(), layout.checkpoint()],
+            roots,
             // Some writers round the time down.
             events: EventFiles::new(since.as_secs() as f64, names),
             values: Values {

@@ -1,7 +1,7 @@
 //! Lists the files of a step, so that two listings show what it has written. All functions block the thread.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -15,16 +15,35 @@ const MAX_NAMES: usize = 8;
 
 /// Folders and files: each with its name in the working directory, and its path on the agent.
 pub(super) type Roots = Arc<[(PathBuf, PathBuf)]>;
-/// Files and links, by their names in the working directory.
+/// Files, links and empty folders, by their names in the working directory.
 pub(super) type Files = BTreeMap<PathBuf, Entry>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    File,
+    Link,
+    Folder,
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) path: PathBuf,
-    bytes: u64,
+    pub(super) bytes: u64,
+    pub(super) mode: u32,
     inode: u64,
     pub(super) modified: SystemTime,
-    is_link: bool,
+    /// A program can restore the time of a modification, but not this one.
+    status_changed: (i64, i64),
+    pub(super) kind: Kind,
+}
+
+impl Entry {
+    /// Without `by_status`, a new owner does not count as a change.
+    pub(super) fn differs(&self, before: &Self, by_status: bool) -> bool {
+        let version = |it: &Self| (it.kind, it.bytes, it.mode, it.inode, it.modified);
+        version(self) != version(before)
+            || (by_status && self.status_changed != before.status_changed)
+    }
 }
 
 /// Fails for more than `limit` entries. Follows no link.
@@ -35,20 +54,41 @@ pub(super) fn list(roots: &Roots, mut limit: usize) -> io::Result<Files> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             meta => meta?,
         };
-        let is_link = meta.is_symlink();
-        if meta.is_dir() && !name.ends_with("__pycache__") {
+        let is_root = || roots.iter().any(|it| it.0 == name);
+        if meta.is_dir() {
+            let before = left.len();
             for entry in fs::read_dir(&path)? {
                 limit = limit.checked_sub(1).ok_or(io::ErrorKind::QuotaExceeded)?;
                 let entry = entry?;
-                left.push((name.join(entry.file_name()), entry.path()));
+                if entry.file_name() != "__pycache__" {
+                    left.push((name.join(entry.file_name()), entry.path()));
+                }
             }
-        } else if meta.is_file() || (is_link && roots.iter().all(|it| it.0 != name)) {
+            if left.len() == before && !is_root() {
+                let entry = Entry {
+                    path,
+                    bytes: 0,
+                    mode: 0,
+                    inode: 0,
+                    modified: SystemTime::UNIX_EPOCH,
+                    status_changed: (0, 0),
+                    kind: Kind::Folder,
+                };
+                files.insert(name, entry);
+            }
+        } else if meta.is_file() || (meta.is_symlink() && !is_root()) {
             let entry = Entry {
                 path,
                 bytes: meta.len(),
                 inode: meta.ino(),
                 modified: meta.modified()?,
-                is_link,
+                mode: meta.mode(),
+                status_changed: (meta.ctime(), meta.ctime_nsec()),
+                kind: if meta.is_file() {
+                    Kind::File
+                } else {
+                    Kind::Link
+                },
             };
             files.insert(name, entry);
         }
@@ -57,21 +97,33 @@ pub(super) fn list(roots: &Roots, mut limit: usize) -> io::Result<Files> {
 }
 
 /// Makes the files below `folder` older. The clock of files is coarse, and an immediate change must lead to another time.
-pub(super) fn backdate(mut files: Files, folder: &Path) -> Files {
-    for file in files.values_mut().filter(|it| it.path.starts_with(folder)) {
-        let earlier = file.modified - Duration::from_secs(2);
-        if !file.is_link && File::open(&file.path).is_ok_and(|it| it.set_modified(earlier).is_ok())
-        {
-            file.modified = earlier;
-        }
+pub(super) fn backdate(folder: &Path) -> io::Result<()> {
+    let files = list(&[(PathBuf::new(), folder.to_owned())].into(), usize::MAX)?;
+    for (number, file) in (0..).zip(files.values().filter(|it| it.kind == Kind::File)) {
+        // With equal times, `cp -p` could replace a file without a trace.
+        let earlier = file.modified - Duration::from_secs(2) - Duration::from_nanos(number);
+        let _ = File::open(&file.path).and_then(|it| it.set_modified(earlier));
     }
-    files
+    Ok(())
+}
+
+/// Returns the repositories, virtual environments and files of passwords. Clients do not send these either.
+pub(super) fn private(files: &Files) -> BTreeSet<PathBuf> {
+    let found = files
+        .keys()
+        .filter_map(|name| match name.ends_with("pyvenv.cfg") {
+            true => name.parent().filter(|it| it.file_name().is_some()),
+            false if name.ends_with(".env") => Some(name.as_path()),
+            false => name.ancestors().find(|it| it.ends_with(".git")),
+        });
+    found.map(Path::to_owned).collect()
 }
 
 /// Fills the new folder `target` with the files. Returns the links that are left out, because they lead to none of them.
 pub(super) fn gather(files: &Files, target: &Path) -> io::Result<Vec<PathBuf>> {
     fs::create_dir(target)?;
-    let (links, plain): (Vec<_>, Vec<_>) = files.iter().partition(|(_, file)| file.is_link);
+    let (links, plain): (Vec<_>, Vec<_>) =
+        files.iter().partition(|(_, file)| file.kind == Kind::Link);
     let place = |name: &Path| {
         let path = target.join(name);
         fs::create_dir_all(path.parent().unwrap_or(target)).map(|()| path)
@@ -80,7 +132,11 @@ pub(super) fn gather(files: &Files, target: &Path) -> io::Result<Vec<PathBuf>> {
     let mut names = BTreeMap::new();
     for (name, file) in plain {
         let copy = place(name)?;
-        fs::hard_link(&file.path, &copy).or_else(|_| fs::copy(&file.path, &copy).map(drop))?;
+        match file.kind {
+            Kind::Folder => fs::create_dir_all(&copy)?,
+            _ => fs::hard_link(&file.path, &copy)
+                .or_else(|_| fs::copy(&file.path, &copy).map(drop))?,
+        }
         if !links.is_empty() {
             let real = file.path.canonicalize()?;
             let around = name.ancestors().filter(|it| it.file_name().is_some());
@@ -102,7 +158,10 @@ pub(super) fn gather(files: &Files, target: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Names the largest entries of the top level, like `out/ (2 files, 5.0 MiB)`. `None`: all have less than `least` bytes.
 pub(super) fn summary(files: &Files, least: u64) -> Option<String> {
-    let files: Vec<_> = files.iter().collect();
+    let files: Vec<_> = files
+        .iter()
+        .filter(|it| it.1.kind != Kind::Folder)
+        .collect();
     let mut groups: Vec<(u64, _)> = files
         .chunk_by(|a, b| a.0.iter().next() == b.0.iter().next())
         .map(|group| {
