@@ -89,7 +89,7 @@ def test_failed_command_continues_in_its_own_folder(project):
     command = ["--checkpoint=out", "--keep=out", "--", "python3", "train.py"]
     id, done = run(project, *command, code=1)
     assert "not stored: large (2.0 MiB)" in done.stdout
-    assert "has succeeded" in project.error("mesonctl", "fetch", id)
+    assert fetch(project, id) == {"out/model": "epoch;"}
     project.write({"train.py": script + "    print('corrected')"})
     id, done = run(project, "--from", id, *command)
     assert "continued from checkpoint 1" in done.stderr

@@ -61,11 +61,15 @@ pub(super) fn all(folder: &str) -> anyhow::Result<Command> {
     pytest(&cache()?.join("venv"), folder)
 }
 
-/// Returns the command that compares `local()` with a coordinator, and continued runs with fresh ones, on more examples.
+/// Returns the command that compares `local()` with a coordinator, continued runs with fresh ones, and scripts with `sh`, on more examples.
 pub(super) fn differential() -> anyhow::Result<Command> {
     let mut pytest = all(PACKAGE)?;
     pytest
-        .args(["tests/test_differential.py", "tests/test_reuse_referee.py"])
+        .args([
+            "tests/test_differential.py",
+            "tests/test_reuse_referee.py",
+            "tests/test_shell_referee.py",
+        ])
         .env("MESON_EXAMPLES", "3");
     Ok(pytest)
 }

@@ -110,6 +110,8 @@ def _unpack(archive: str, target: str) -> None:
         )
     os.mkdir(target)
     with tarfile.open(archive) as packed:
+        # See `KEPT_CHANGES` in crates/core/src/definition/mod.rs.
+        own = [it for it in packed if it.name != ".meson-changes"]
         # The archive has no times, and ZIP files cannot have one before 1980.
-        packed.extractall(target, filter=lambda entry, to: tarfile.data_filter(entry, to).replace(mtime=time.time()))
+        packed.extractall(target, own, filter=lambda it, to: tarfile.data_filter(it, to).replace(mtime=time.time()))
     os.remove(archive)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from ._graph import batch_steps, edges, limits
+from ._graph import batch_steps, edges, inheritance, limits
 from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, flat, free_name, name_calls
 from ._runtime.functions import Function
 from ._values.objects import DEFAULT
@@ -35,6 +35,7 @@ def nodes(
     limits.check_nodes(len(names) + 1)
     lowering = _Lowering({*names, *taken, *later}, params, compiler)
     lowering.visit(_normal(flow), None)
+    inheritance.connect(lowering.nodes)
     batch_steps.complete(lowering.nodes)
     limits.check_nodes(len(lowering.nodes))
     return lowering.nodes

@@ -35,6 +35,7 @@ class Callees:
             self._catalog = json.load(file)
         self.defaults: dict[str, Any] = pickle.loads(pickles.from_text(self._catalog["defaults"]))
         self.folder: str = self._catalog["folder"]
+        self.inherits: bool = self._catalog.get("inherits", False)
         self.uploads = uploads
         self._params = [flow.Parameter(name, "any", False) for name in params]
 

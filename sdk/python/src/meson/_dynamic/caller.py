@@ -22,6 +22,7 @@ from ..steps import RESULT, Step
 from .annotations import converted
 from .fragments import AFTER, Fragment
 from .futures import Future, Outputs, Pending, Reference, futures_in, replace_futures
+from .inheritance import Inheritance
 
 if TYPE_CHECKING:
     from ..workflows import Workflow
@@ -40,6 +41,8 @@ class Caller(ABC):
     scheduled_at: datetime
     # The working directory of the user.
     folder: str
+    # `None`: scripts do not get the files of earlier ones, as in a run from release 0.4.
+    _inheritance: Inheritance | None = None
 
     def __init__(self, defaults: dict[str, Any], files: Uploads) -> None:
         self._defaults, self._files = defaults, files
@@ -162,6 +165,8 @@ class Caller(ABC):
             return future
         for argument in futures_in(fragment.arguments):
             argument._call.is_read = True
+        if self._inheritance:
+            self._inheritance.add(fragment, Future(self, pending, ()))
         self._submit(fragment, result, pending)
         self._calls.append(pending)
         return future
@@ -169,6 +174,8 @@ class Caller(ABC):
     def read(self, future: Future[Any]) -> Any:
         self._check_stack()
         value = self._json(future)
+        if self._inheritance:
+            self._inheritance.see_end(future._call)
         try:
             value = self._decode(value)
         except MesonError as error:

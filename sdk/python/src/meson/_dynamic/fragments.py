@@ -83,6 +83,10 @@ class Fragment:
             return call, returned._keys
         return call, call.outputs if len(call.outputs) == 1 and not self._is_program else ()
 
+    def add_input(self, name: str, value: Any) -> None:
+        """Gives the first step a further input."""
+        self.calls[0].arguments[name] = self._argument(name, value)
+
     def _argument(self, name: str, value: Any) -> Any:
         if has_placeholder(value):
             return value

@@ -34,6 +34,7 @@ from .callees import Callees, Registered
 from .caller import MAX_CALLS, Caller
 from .fragments import Fragment
 from .futures import Pending, futures_in
+from .inheritance import Inheritance
 from .journal import CallId, Journal
 from .link import Link, leave
 from .origins import Origins
@@ -75,6 +76,7 @@ class Remote(Caller):
         self.scheduled_at = datetime.fromisoformat(os.environ[catalog.SCHEDULED_AT].replace("Z", "+00:00"))
         self._link, self._journal = Link(), Journal()
         self.transfers = Transfers(self._link, files)
+        self._inheritance = Inheritance() if self._callees.inherits else None
         self._position = 0
         self._origins = Origins()
         self._keys: dict[object, str] = {}

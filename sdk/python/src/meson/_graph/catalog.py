@@ -143,6 +143,7 @@ def take_out(recorded: Recorded, definition: dict[str, Any], bundle: Bundle) -> 
             },
             "packages": {packages_key(it): steps[it]["inputs"][PACKAGES] for it in calls if it.step.packages},
             "folder": os.getcwd(),
+            "inherits": True,
             "own_packages": function.get("inputs", {}).get(PACKAGES),
             "names": [name for name, position in numbers.items() if position <= number],
             "files": {path: bundle.digest(path) for path in sorted(bundle.files)},

@@ -14,7 +14,7 @@ from .._shipping.worktree import Worktree
 from ..options import missing_defaults, word
 from ..placeholders import Computed, Placeholder, Text, text, user_line
 from ..steps import Step
-from . import workdir
+from . import inheritance, workdir
 from .programs import File, add_step, name_of
 from .templates import ProjectFile, literal
 
@@ -29,12 +29,13 @@ class Script:
 
         train = meson.Script("train.py", ["--epochs", 3], resources={"gpus": 1})
 
-    In a workflow, `train(lr=0.1)` adds `--lr=0.1`. See docs/guides/scripts.md.
+    In a workflow, `train(lr=0.1)` adds `--lr=0.1`. It starts with the changes of the scripts that it waits for.
+    See docs/guides/scripts.md.
 
     Args:
         program: A file for `python3`, or a list with a program and its first arguments.
         flag_format: How the program gets a flag. A space separates two arguments.
-        options: The arguments of `@step`, and `keep`, `checkpoint` and `data`.
+        options: The arguments of `@step`, and `keep`, `checkpoint`, `data` and `inherit`.
     """
 
     def __init__(
@@ -74,10 +75,16 @@ class Script:
         options = {**self._options, **defaults, "files": [*self.files(), *defaults.get("files", ())]}
         argv = [it if isinstance(it, ProjectFile) else _argument("args", it) for it in self._argv]
         argv += [_flag(form, name, value) for name, value in flags.items() for form in self._format.split()]
-        return Placeholder(add_step("script", {"command": {"argv": argv}}, options, self.__name__))
+        inherits = options.pop("inherit", True)
+        call = add_step("script", {"command": {"argv": argv}}, options, self.__name__)
+        if inherits:
+            call.fields[inheritance.CHOSEN] = workdir.chosen(options)
+        return Placeholder(call)
 
     def files(self) -> list[str]:
         """Returns the `files` of its steps: the project, and those that the user has added."""
+        if self._options.get(workdir.IN_PLACE):
+            return []
         project, added = Worktree("."), self._options.get("files") or []
         project.without = workdir.linked(self._options)
         if isinstance(added, str):

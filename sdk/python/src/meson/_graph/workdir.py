@@ -1,4 +1,4 @@
-"""The arguments `keep`, `checkpoint` and `data` of a program. crates/executor/src/task/workdir.rs carries them out."""
+"""The arguments `keep`, `checkpoint` and `data` of a program. crates/executor/src/task/workdir carries them out."""
 
 from __future__ import annotations
 
@@ -10,14 +10,16 @@ from typing import Any
 
 from .. import MesonError, flow
 from .._shipping.targets import home_of
-from ..placeholders import user_line
+from ..placeholders import Placeholder, user_line
 from .templates import literal
 
 _VARIABLE, _OUTPUT = "MESON_WORKDIR", "files"
+# The options for `mesonctl run` with `--in-place`, which has the folder, and with `--promote`.
+IN_PLACE, NEEDS_FILES = "(in place)", "(needs files)"
 
 
 def linked(options: Mapping[str, Any]) -> list[str]:
-    """Returns the paths that become links: those of the data, and then that of the checkpoint."""
+    """Returns the paths that the executor fills: those of the data, and then that of the checkpoint."""
     checkpoint = [options["checkpoint"]] if options.get("checkpoint") else []
     paths = [*_paths("data", options.get("data")), *_paths("checkpoint", checkpoint)]
     for path in paths:
@@ -29,11 +31,21 @@ def linked(options: Mapping[str, Any]) -> list[str]:
     return paths
 
 
+def chosen(options: Mapping[str, Any]) -> list[str]:
+    """Returns the paths whose data is a value of the run. Earlier scripts do not change these."""
+    data = options.get("data")
+    values = data.values() if isinstance(data, Mapping) else ()
+    return [path for path, value in zip(_paths("data", data), values) if isinstance(value, Placeholder)]
+
+
 def lower(options: dict[str, Any]) -> dict[str, Any]:
     """Replaces the three arguments by a variable, inputs and an output."""
     links, options = linked(options), dict(options)
+    has_keep = "keep" in options
     keep, data = _paths("keep", options.pop("keep", None)), options.pop("data", None) or ()
-    settings: dict[str, object] = {}
+    settings: dict[str, object] = {"needs_files": True} if options.pop(NEEDS_FILES, False) else {}
+    if folder := options.pop(IN_PLACE, None):
+        settings["in_place"], keep = {"path": folder, "inode": os.stat(folder).st_ino}, []
     if options.pop("checkpoint", None):
         settings["checkpoint"] = links[-1]
         keep.append(links.pop())
@@ -47,7 +59,7 @@ def lower(options: dict[str, Any]) -> dict[str, Any]:
         values = data.values() if isinstance(data, Mapping) else map(_in_project, links)
         settings["data"] = dict(zip(links, names))
         options["inputs"] = {**(options.get("inputs") or {}), **dict(zip(names, values))}
-    if settings:
+    if settings or has_keep:
         options["env"] = {**(options.get("env") or {}), _VARIABLE: literal(json.dumps(settings))}
     return options
 

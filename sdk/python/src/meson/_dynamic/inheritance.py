@@ -1,0 +1,51 @@
+"""Finds the scripts that a dynamic call waits for: those whose end the function has seen, and those behind its futures.
+
+Both follow from the program and not from timing, so a replay finds the same ones.
+"""
+
+from __future__ import annotations
+
+import warnings
+from typing import Any
+
+from .._graph.inheritance import CHOSEN, FILES, MAX_SCRIPTS, ORDER, REMEDY, Earlier, hands_on, order
+from .fragments import Fragment
+from .futures import Future, Pending, futures_in
+
+
+class Inheritance:
+    def __init__(self) -> None:
+        self._scripts: list[tuple[Earlier, Future[Any]]] = []
+        self._seen: frozenset[int] = frozenset()
+        # The scripts that have ended when a call has.
+        self._behind: dict[Pending, frozenset[int]] = {}
+
+    def add(self, fragment: Fragment, outputs: Future[Any]) -> None:
+        """Notes a call. If it is a script, adds its inputs."""
+        if not self._scripts and not hands_on(fragment.calls[0].fields):
+            return
+        before, call = self._seen, fragment.calls[0]
+        for argument in futures_in(fragment.arguments):
+            before = _joined(before, self._behind.get(argument._call, before))
+        if CHOSEN in call.fields and len(before) > MAX_SCRIPTS:
+            message = f"the call{fragment.place} does not get the files of more than {MAX_SCRIPTS} earlier scripts"
+            warnings.warn(f"{message}; {REMEDY}", stacklevel=1)
+        elif CHOSEN in call.fields:
+            scripts = [self._scripts[it] for it in sorted(before)]
+            # Even without any, so that all calls of a script have the same graph.
+            fragment.add_input(FILES, [files for _, files in scripts])
+            fragment.add_input(ORDER, order([it for it, _ in scripts], call.fields[CHOSEN]))
+        if hands_on(call.fields) and len(before) <= MAX_SCRIPTS:
+            self._scripts.append((Earlier(len(self._scripts), call.name, before), outputs["files"]))
+            self._behind[outputs._call] = before | {len(self._scripts) - 1}
+        else:
+            self._behind[outputs._call] = before
+
+    def see_end(self, call: Pending) -> None:
+        """Notes that the function has the result of a call."""
+        self._seen = _joined(self._seen, self._behind.get(call, self._seen))
+
+
+def _joined(a: frozenset[int], b: frozenset[int]) -> frozenset[int]:
+    """Most calls add nothing, and so share one set. Above the limit, the members do not matter."""
+    return a if len(a) > MAX_SCRIPTS or b <= a else a | b
