@@ -14,7 +14,7 @@ import warnings
 from typing import TYPE_CHECKING, Any
 
 from . import MesonError
-from ._shipping import local_packages
+from ._shipping import frozen, local_packages
 from ._shipping.code import describe
 from ._shipping.project import Project
 from .bundle import Bundle
@@ -81,7 +81,7 @@ def _language_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
     project.complete(definition, listed)
     code = describe(project, definition, listed)
     local_packages.add(definition, bundle)
-    return {"definition": definition, "code": code}, bundle
+    return {"definition": definition, "code": code, "frozen": frozen.warning(bundle, None)}, bundle
 
 
 def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:
@@ -111,7 +111,8 @@ def _command(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bund
     for warning in caught:
         if warning.category is UserWarning:
             print(f"warning: {warning.message}", file=sys.stderr)
-    return {**_answer(compiled, folder), "tags": command.tags(request["command"])}, compiled.bundle
+    facts = {"tags": command.tags(request["command"]), "ignored": command.unsent(request)}
+    return {**_answer(compiled, folder), **facts}, compiled.bundle
 
 
 def _answer(compiled: Compiled, folder: str) -> dict[str, Any]:
@@ -119,7 +120,8 @@ def _answer(compiled: Compiled, folder: str) -> dict[str, Any]:
     for number, path in enumerate(compiled.uploads.used_by(compiled.definition).values()):
         # This process deletes its own files when it ends.
         uploads.append(shutil.copyfile(path, os.path.join(folder, f"upload-{number}")))
-    return {"definition": compiled.definition, "params": compiled.nulls, "uploads": uploads, "code": compiled.code}
+    answer = {"definition": compiled.definition, "params": compiled.nulls, "uploads": uploads, "code": compiled.code}
+    return {**answer, "frozen": frozen.warning(compiled.bundle, compiled.uploads)}
 
 
 def _import(file: str) -> Any:

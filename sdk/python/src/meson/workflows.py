@@ -163,6 +163,7 @@ class Workflow:
 
         from ._graph.checks.clocks import deploying
         from ._graph.compiler import compile
+        from ._shipping import frozen
         from .client import Client, path
 
         self._refuse_import_on_agent("deploy")
@@ -172,7 +173,7 @@ class Workflow:
         request = {"definition": compiled.definition, "note": note}
         compiled.upload(client, request, deploys=True)
         deployed = client.put(path("workflows", self.name), request)
-        for warning in deployed.get("warnings", []):
+        for warning in filter(None, [*deployed.get("warnings", []), frozen.warning(compiled.bundle, compiled.uploads)]):
             warnings.warn(warning, stacklevel=2)
         return f"{deployed['workflow']}@{deployed['version']}"
 

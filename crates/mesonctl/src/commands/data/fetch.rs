@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use meson_artifacts::BlobRef;
+use meson_core::definition::{KEPT_CHANGES, KEPT_FILES};
 use meson_core::expression::ArtifactRef;
 use meson_protocol::api::RunDetail;
 use serde_json::Value;
@@ -54,13 +55,26 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
         }
     }
     let id = &run.id;
+    // A step that promotes files has them as its output too.
+    found.dedup_by(|next, first| next.2.digest == first.2.digest);
+    let has_failed = |name: &str| {
+        let mut steps = run.steps.iter();
+        steps.any(|it| {
+            it.name == name && matches!(it.state.as_str(), "failed" | "timed_out" | "killed")
+        })
+    };
+    if found.iter().filter(|it| !has_failed(it.0)).count() == 1 {
+        for (step, ..) in found.extract_if(.., |it| has_failed(it.0)) {
+            eprintln!("for the files of step {step}, which has not succeeded, add its name");
+        }
+    }
     let [(step, output, file)] = &found[..] else {
         let choices = found
             .iter()
             .map(|(step, output, _)| format!("\n  {step} --output {output}"));
         return Err(Failure::input(match found.is_empty() {
             true => format!(
-                "cannot find a file in these outputs of run {id}: only a step that has succeeded has outputs; see \
+                "cannot find a file in these outputs of run {id}: no step has ended with one; see \
                  `mesonctl status {id}`, and for a step in a loop, add its name and --iteration"
             ),
             false => format!(
@@ -89,7 +103,11 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
         format!("/v1/files/{}", blob.digest),
         format!("{step}.{output}"),
     );
-    artifacts::save(client, (&route, Vec::new()), &what, &blob, None, &target).await
+    artifacts::save(client, (&route, Vec::new()), &what, &blob, None, &target).await?;
+    if file.name == KEPT_FILES {
+        let _ = std::fs::remove_file(target.join(KEPT_CHANGES));
+    }
+    Ok(())
 }
 
 async fn outputs_of(

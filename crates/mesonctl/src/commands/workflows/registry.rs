@@ -15,7 +15,7 @@ use similar::TextDiff;
 use crate::api::client::Client;
 use crate::api::paths::{segment, workflow_path};
 use crate::api::transfers::place_of;
-use crate::commands::workflows::compile::{compile, warn};
+use crate::commands::workflows::compile::{Workflow, compile, warn};
 use crate::commands::workflows::shell::Shell;
 use crate::failure::Failure;
 use crate::output::show;
@@ -130,7 +130,15 @@ pub(crate) async fn deploy(
     note: String,
     json: bool,
 ) -> Result<(), Failure> {
-    let compiled = compile(client, file, None).await?;
+    register(client, compile(client, file, None).await?, note, json).await
+}
+
+pub(crate) async fn register(
+    client: &Client,
+    compiled: Workflow,
+    note: String,
+    json: bool,
+) -> Result<(), Failure> {
     warn(&compiled.warnings);
     let path = workflow_path(&compiled.definition.name)?;
     Shell::of(client).await?.give_to_all(&compiled.definition)?;
@@ -144,7 +152,7 @@ pub(crate) async fn deploy(
         note,
     };
     let deployed: WorkflowDeployed = client.put_json(&path, &request).await?;
-    for warning in &deployed.warnings {
+    for warning in deployed.warnings.iter().chain(&compiled.frozen) {
         eprintln!("warning: {warning}");
     }
     show::print(json, &deployed, |deployed| {

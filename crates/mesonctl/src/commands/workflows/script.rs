@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
+use meson_core::definition::KEPT_FILES;
 use meson_protocol::api::RunDetail;
 use serde_json::json;
 
@@ -13,6 +14,7 @@ use crate::commands::runs::logs::{self, LogFilter};
 use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Arguments;
 use crate::commands::workflows::compile::python;
+use crate::commands::workflows::registry;
 use crate::commands::workflows::script_args::ScriptArgs;
 use crate::commands::workflows::workflow::{self, SubmitOptions};
 use crate::failure::Failure;
@@ -84,13 +86,28 @@ pub(crate) async fn run(
             "cannot use --param with a command; write its arguments after `--`",
         ));
     }
+    let is_for_one_run = options.force
+        || options.key.is_some()
+        || options.from.from.is_some()
+        || !options.tags.is_empty()
+        || !options.pause_before.is_empty();
+    if args.schedule.is_some() && is_for_one_run {
+        return Err(Failure::input(
+            "cannot use --from, --force, --key, --tag or --pause-before with --schedule: it starts no run; remove them",
+        ));
+    }
     let (mut answer, folder) = python::ask(&json!({ "script": args }))?.ok_or_else(|| {
         Failure::input("cannot pack the project: there is no python3, version 3.9 or later, in the PATH; install it")
     })?;
     for (name, value) in std::mem::take(&mut answer.tags) {
         options.tags.entry(name).or_insert(value);
     }
+    let ignored = std::mem::take(&mut answer.ignored);
     let compiled = compile::validated(compile::packed((answer, folder)))?;
+    if args.schedule.is_some() {
+        let note = options.tags.remove("command").unwrap_or_default();
+        return registry::register(client, compiled, note, options.json).await;
+    }
     let arguments = Arguments::read(&[], &[], &compiled.params).await?;
     let accepted = workflow::send(client, compiled, arguments, &options).await?;
     if args.detach || options.json {
@@ -99,11 +116,15 @@ pub(crate) async fn run(
     }
     let id = accepted.id.as_str();
     eprintln!("run {id}: {}", client.page(id));
-    Box::pin(follow(client, id)).await
+    Box::pin(follow(client, id, &ignored)).await?;
+    if let Some(alias) = &args.promote {
+        eprintln!("{alias} names these files");
+    }
+    Ok(())
 }
 
 /// Prints the log until the run ends, and then its result. Only the log goes to the standard output.
-async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
+async fn follow(client: &Client, id: &str, ignored: &[String]) -> Result<(), Failure> {
     let all = LogFilter::default();
     let mut shown = Vec::new();
     let mut log = Box::pin(logs::follow(client, id, &all));
@@ -115,24 +136,53 @@ async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
         run, taken_over, ..
     } = client.waiting_for(id).get(&run_path(id)?, &[]).await?;
     print_new(taken_over, &mut shown);
+    let has_files = run
+        .steps
+        .iter()
+        .any(|it| it.outputs.contains_key(KEPT_FILES));
+    let fetch = has_files.then(|| format!("to get its files: mesonctl fetch {id}"));
     if run.state != "succeeded" {
+        let unsent = unsent(ignored, run.error.as_deref().unwrap_or_default())
+            .filter(|_| run.state == "failed");
+        let hints = String::from_iter([unsent, fetch].into_iter().flatten().map(|it| it + "\n"));
         let cause = run.error.as_deref().filter(|it| !it.is_empty());
         let cause = cause
             .map(|it| format!(": {}", errors::line(it, false)))
             .unwrap_or_default();
         return Err(Failure::RunFailed(format!(
-            "run {id} {}{cause}\nto continue from its checkpoint, if it has one: mesonctl run --from {id} …",
+            "run {id} {}{cause}\n{hints}to continue from its checkpoint, if it has one: mesonctl run --from {id} …",
             run.state
         )));
     }
-    if let Some(step) = run.steps.last()
+    if let Some(step) = run
+        .steps
+        .iter()
+        .rfind(|it| it.outputs.contains_key("trial"))
         && let [Some(trial), Some(score), Some(params)] =
             ["trial", "score", "params"].map(|it| step.outputs.get(it))
     {
         eprintln!("trial {trial} is the best, with the score {score}: {params}");
     }
-    eprintln!("run {id} succeeded; to get its files: mesonctl fetch {id}");
+    let fetch = fetch.map(|it| format!("; {it}")).unwrap_or_default();
+    eprintln!("run {id} succeeded{fetch}");
     Ok(())
+}
+
+/// Names the ignored paths that the command may have needed. Those in its error come first.
+fn unsent(ignored: &[String], error: &str) -> Option<String> {
+    const SHOWN: usize = 5;
+    let mut paths = Vec::from_iter(ignored.iter().map(|it| it.replace(char::is_control, " ")));
+    paths.sort_by_key(|it| !error.contains(it.trim_end_matches('/')));
+    if paths.len() > SHOWN {
+        let more = paths.split_off(SHOWN).len();
+        paths.push(format!("and {more} more"));
+    }
+    (!paths.is_empty()).then(|| {
+        format!(
+            "not sent, because git ignores them: {}; if the command needs one, add --data PATH or --in-place",
+            paths.join(", ")
+        )
+    })
 }
 
 /// Prints what the run has taken over from an earlier one.

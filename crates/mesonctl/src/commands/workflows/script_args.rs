@@ -34,6 +34,15 @@ pub(crate) struct ScriptArgs {
     /// Set an environment variable to a stored secret. Can be repeated.
     #[arg(long, value_name = "NAME=SECRET")]
     pub(crate) secret: Vec<String>,
+    /// Run in the current folder itself, which the pool must share. Meson then neither sends nor keeps files.
+    #[arg(long, conflicts_with_all = ["data", "keep", "checkpoint", "search", "promote"])]
+    pub(crate) in_place: bool,
+    /// Register the command with a schedule, like `0 6 * * *` in UTC, and do not run it now.
+    #[arg(long, value_name = "CRON", conflicts_with_all = ["detach", "wait"])]
+    pub(crate) schedule: Option<String>,
+    /// After a success, let an alias like `model@champion` name the kept files.
+    #[arg(long, value_name = "ALIAS")]
+    pub(crate) promote: Option<String>,
     /// Also send this file or folder of the project, even if it is large or ignored. Can be repeated.
     #[arg(long, value_name = "PATH")]
     pub(crate) data: Vec<String>,

@@ -7,8 +7,13 @@ that is too old for `meson`. Both reports are files next to $MESON_SAVE; see cra
 import _signal  # type: ignore[import-not-found]
 import atexit
 import faulthandler
+import io
 import os
 import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 
 def _open(name: str, flags: int) -> int:
@@ -44,6 +49,25 @@ def _report_exception() -> None:
         write_reason("".join(lines[:1]))
 
 
+def _shorten_tracebacks() -> None:
+    """Lets a script print the paths of its project, and not those of its copy."""
+    show = sys.excepthook
+
+    def shortened(*error: "Any") -> None:
+        stream, text = sys.stderr, io.StringIO()
+        try:
+            sys.stderr = text
+            show(*error)
+        finally:
+            sys.stderr = stream
+        work = os.path.join(os.path.realpath(os.environ.get("MESON_SANDBOX", "/meson")), "work", "")
+        print(text.getvalue().replace(work, ""), end="", file=stream, flush=True)
+
+    # Libraries install their hooks only if both are the same.
+    if show is sys.__excepthook__:
+        sys.excepthook = sys.__excepthook__ = shortened
+
+
 def _run_hidden_module() -> None:
     """Imports the `sitecustomize` that Python would have found without this one."""
     folder, finders = os.path.dirname(__file__), sys.path_importer_cache
@@ -63,5 +87,6 @@ if __name__ == "sitecustomize":
     offer_stacks()
     atexit.register(_report_exception)
     _run_hidden_module()
+    _shorten_tracebacks()
     if hasattr(sys, "addaudithook"):
         __import__("_meson_observer")

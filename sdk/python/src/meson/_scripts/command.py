@@ -11,18 +11,20 @@ from contextlib import suppress
 from typing import Any
 
 from .. import MesonError
-from .._graph import sampling
+from .._graph import sampling, workdir
+from .._graph.aliases import promote
 from .._graph.compiler import Compiled
 from .._graph.scripts import SEARCH, Script
 from .._graph.templates import literal
-from .._shipping.ignored import git, is_versioned
-from ..options import gang, secret
+from .._shipping.ignored import Rules, git, is_versioned
+from ..options import cron, gang, secret
 from ..placeholders import Place, at_line
 from ..workflows import Workflow
 
 # See `MAX_TAG_BYTES` in crates/core/src/run/record.rs.
 _MAX_TAG_BYTES = 256
 _OF_WORKFLOW = ("owner", "region", "residency", "replication", "retention")
+_NEED_COPY = {"cache", "checkpoint", "data", "files", "image", "keep"}
 _RANGE = re.compile(r"(uniform|log_uniform|integers)\(([^,]*),([^,]*)\)")
 
 
@@ -39,12 +41,19 @@ def compile(request: dict[str, Any]) -> Compiled:
     if isinstance(regions := of_workflow.get("region"), list) and regions:
         options["region"], of_workflow["region"] = regions, regions[0]
 
+    if request.get("schedule") is not None:
+        of_workflow["schedule"] = cron(request["schedule"])
+    options[workdir.NEEDS_FILES] = request.get("promote") is not None
+    if request.get("in_place"):
+        for name in options.keys() & _NEED_COPY:
+            raise MesonError(f"cannot use `{name}` with --in-place: it needs a copy of the folder; remove one of them")
+        options.update({workdir.IN_PLACE: os.getcwd(), "cold": True})
+
     def command() -> None:
         script = Script(request["command"], **options)
-        if space:
-            script.search(space, **search)
-        else:
-            script()
+        result = script.search(space, **search).files if space else script()
+        if request.get("promote") is not None:
+            promote(result, request["promote"])
 
     folder = re.sub(r"[^A-Za-z0-9_-]", "_", os.path.basename(os.getcwd()))[:50]
     name = request["name"] or (folder if folder[:1].isalpha() else f"project_{folder}")
@@ -64,6 +73,15 @@ def tags(command: list[str]) -> dict[str, str]:
             if not git(".", "--no-optional-locks", "status", "--porcelain", "--untracked-files=normal", "."):
                 found["git_dirty"] = "false"
     return found
+
+
+def unsent(request: dict[str, Any]) -> list[str]:
+    """Returns the ignored paths that the command does not get, without environments and the folders of tools."""
+    if request.get("in_place"):
+        return []
+    given = tuple(f"{it}/" for it in [*workdir.linked(request), "meson-files"])
+    paths = [it for it in Rules(".").left_out() if not f"{it}/".startswith(given)]
+    return [it for it in paths if not re.search(r"(^|/)(\.|__pycache__)", it) and not os.path.exists(f"{it}pyvenv.cfg")]
 
 
 def _options(request: dict[str, Any]) -> dict[str, Any]:

@@ -62,6 +62,15 @@ class Rules:
         listed = self._ask(folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
         return sorted(set(os.listdir(folder)) - {".git"} if listed is None else {it.rstrip("/") for it in listed})
 
+    def left_out(self) -> list[str]:
+        """Returns the ignored paths of the project. A folder ends with `/`, and stands for its content."""
+        flags = "--others", "--ignored", "--exclude-standard", "--directory"
+        found: list[str] = []
+        for path in sorted(self._ask(str(self._root), "ls-files", "-z", *flags) or ()):
+            if not (found and found[-1].endswith("/") and path.startswith(found[-1])):
+                found.append(path.encode(errors="replace").decode())
+        return found
+
     def is_tracked(self, file: str) -> bool:
         return bool(self._ask(os.path.dirname(file), "ls-files", "-z", "--", os.path.basename(file)))
 

@@ -102,6 +102,10 @@ class Uploads:
                     archive.addfile(entry, content)
         return file
 
+    def sources(self) -> list[str]:
+        """Returns the files and folders of the user that it has referred to."""
+        return [it for it in self._references if not self.has(it)]
+
     def used_by(self, request: object) -> dict[str, str]:
         """Returns the files that a request refers to, by digest."""
         text = json.dumps(request) if self._files else ""

@@ -34,6 +34,8 @@ pub(crate) struct Workflow {
     pub(crate) warnings: Vec<Warning>,
     /// Values for parameters that the command line does not set.
     pub(crate) params: BTreeMap<String, Value>,
+    /// See [`Answer::frozen`].
+    pub(crate) frozen: Option<String>,
     source: Source,
 }
 
@@ -108,6 +110,7 @@ pub(crate) async fn compile(
         files: compiled.files,
         warnings: compiled.warnings,
         params: BTreeMap::new(),
+        frozen: None,
         source: Source::Folder(folder.to_owned()),
     })
 }
@@ -134,6 +137,7 @@ pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
         files: answer.files,
         warnings: Vec::new(),
         params: answer.params,
+        frozen: answer.frozen,
         source: Source::Packed {
             bundle: answer.bundle,
             uploads: answer.uploads,

@@ -48,6 +48,12 @@ pub(crate) struct Answer {
     /// The files that values in the definition refer to.
     #[serde(default)]
     pub(crate) uploads: Vec<PathBuf>,
+    /// For a command: the paths that are not sent, because git ignores them.
+    #[serde(default)]
+    pub(crate) ignored: Vec<String>,
+    /// A warning for a deployment, which names the data that it stores.
+    #[serde(default)]
+    pub(crate) frozen: Option<String>,
     /// Tags for the run of a command, such as its git commit.
     #[serde(default)]
     pub(crate) tags: BTreeMap<String, String>,

@@ -1,0 +1,145 @@
+"""The files of scripts: between parallel steps, after a failure, in place, and in a deployment."""
+
+import pytest
+from test_scripts import fetch, run
+
+import meson
+
+HEAD = """
+import meson
+
+def sh(name, text, **options):
+    return meson.Script(["sh", "-c", text, "sh"], name=name, flag_format="{value}", retries=0, **options)
+"""
+
+
+@pytest.fixture(autouse=True)
+def url(cluster, monkeypatch):
+    monkeypatch.setenv("MESON_URL", cluster.url)
+
+
+def start(project, body, options=""):
+    """Runs a workflow with this body. Returns its id, and what mesonctl has printed."""
+    project.write({"flow.py": f"{HEAD}\n@meson.workflow({options})\ndef files():{body}"})
+    done = project.start("mesonctl", "run", "flow.py", "--wait")
+    assert done.stdout, done.stderr
+    return done.stdout.split()[0], done.stdout + done.stderr
+
+
+def log(project, id, step):
+    return project.start("mesonctl", "logs", id, step).stdout
+
+
+def test_parallel_scripts_are_merged_without_a_guess(project):
+    project.write({"model": "old", "mixed": "old", "notes": "old"})
+    body = """
+        with meson.parallel():
+            sh("left", "echo 1 > same; echo 1 > mixed; echo left > left")()
+            sh("right", "echo 1 > same; rm mixed; mkdir mixed; touch mixed/a; test ! -e left")()
+        with meson.for_each(n=[1, 2]) as n:
+            sh("fit", "echo $1 > model; echo draft > score$1")(n=n)
+            sh("score", "cp model score$1")(n=n)
+        with meson.when(False):
+            sh("never", "rm same")()
+        sh("narrow", "echo new > notes", keep=["out"])()
+        sh("last", "cat same left score1 score2 > seen; ls model mixed notes >> seen; true")()
+        sh("alone", "cat model > seen", inherit=False)()
+    """
+    id, printed = start(project, body)
+    assert fetch(project, id, "last") == {"seen": "1\nleft\n1\n2\n"}, printed
+    assert fetch(project, id, "alone") == {"seen": "old"}
+    notes = log(project, id, "last")
+    assert "leaving out model: fit[0] and fit[1] have changed it in parallel" in notes
+    assert "leaving out notes: step narrow has changed it" in notes
+
+
+@pytest.mark.parametrize("dynamic", [False, True])
+def test_retry_and_search_hand_their_files_on(project, dynamic, tmp_path_factory):
+    works = tmp_path_factory.mktemp("outside") / "works"
+    trial = "import meson, sys; meson.log(step=1, loss=int(sys.argv[1][-1])); open('model', 'a').write(sys.argv[1])"
+    project.write({"trial.py": trial})
+    body = f"""
+        sh("prepare", "printf rows > model; echo $MESON_ATTEMPT > attempt")()
+        meson.Script("trial.py").search({{"n": [2, 1]}}, minimize="loss", trials=2)
+        sh("each", "echo $1 > part$1").map(n=[1, 2])
+        return sh("last", "cat attempt part1 part2 model >> seen; test -e {works}")().files
+    """
+    id, printed = start(project, body, f"dynamic={dynamic}")
+    assert "last" in printed and meson.Run(id).state == "failed", printed
+    works.touch()
+    assert (meson.Run(id).retry().result / "seen").read_text() == "1\n1\n2\nrows--n=1"
+
+
+def test_script_that_lacks_earlier_files_gets_a_warning(project):
+    body = """
+        with meson.repeat() as loop:
+            sh("epoch", "true")()
+            loop.until(loop.round > 1)
+        meson.run_workflow(meson.workflow(name="inner")(lambda: sh("own", "true")()))
+        with meson.parallel("any"):
+            sh("a", "true")()
+            sh("b", "true")()
+        sh("after", "true")()
+        sh("tidy", "true", cleanup=True)()
+    """
+    id, printed = start(project, body)
+    assert meson.Run(id).state == "succeeded", printed
+    for lack in ("earlier rounds", "its caller's scripts", "the workflow inner", "earlier scripts, because it is a"):
+        assert f"does not get the files of {lack}" in printed
+
+
+def test_failure_keeps_files_and_names_ignored_paths(project):
+    script = "import os; os.system('git init -q clone'); open('model', 'w').write('weights'); open('data/rows')"
+    project.write({"train.py": script, ".gitignore": "a.log\n/data/\n", "a.log": "", "data/rows": ""})
+    id, done = run(project, "--", "python3", "train.py", code=1)
+    assert 'File "train.py", line 1' in done.stdout and "leaving out clone/.git" in done.stdout
+    assert "git ignores them: data/, a.log; if the command needs one, add --data" in done.stderr
+    assert fetch(project, id) == {"model": "weights"}
+
+
+@pytest.mark.parametrize("end", ["timeout", "cancel"])
+def test_stopped_command_keeps_its_files(project, end):
+    limit = ["--option=timeout=3s"] if end == "timeout" else []
+    id = project.run("mesonctl", "run", "--detach", *limit, "--", "sh", "-c", "echo 1 > model; echo saved; sleep 900")
+    if end == "cancel":
+        while "saved" not in log(project, id, "command"):
+            assert meson.Run(id).state in ("queued", "running")
+        project.run("mesonctl", "cancel", id)
+    project.start("mesonctl", "status", id, "--watch")
+    assert fetch(project, id) == {"model": "1\n"}
+
+
+def test_data_and_checkpoint_are_real_folders(project):
+    project.write({"data/full/a": "", ".gitignore": "full"})
+    script = "touch $MESON_CHECKPOINT/b; find data runs -type f"
+    _, done = run(project, "--data=data/full", "--checkpoint=runs/out", "--", "sh", "-c", script)
+    assert done.stdout.split()[:2] == ["data/full/a", "runs/out/b"]
+
+
+def test_command_runs_in_place_also_by_a_schedule(project):
+    project.write({".gitignore": "rows", "rows": "monday "})
+    command = "--name=in-place", "--in-place", "--", "sh", "-c", "cat rows >> seen"
+    id, done = run(project, *command)
+    assert "fetch" not in done.stderr
+    run(project, "--from", id, *command)
+    assert "next run" in project.run("mesonctl", "run", "--schedule=0 6 1 6 *", *command)
+    project.write({"rows": "tuesday"})
+    project.run("mesonctl", "run", "in-place", "--wait")
+    assert (project.folder / "seen").read_text() == "monday monday tuesday"
+    assert "cannot be used with" in project.error("mesonctl", "run", "--search=a=1,2", "--minimize=b", *command)
+
+    project.folder.rename(f"{project.folder}-moved")
+    project.folder.mkdir()
+    assert "use a folder that the pool shares" in project.error("mesonctl", "run", "in-place", "--wait")
+    assert not any(project.folder.iterdir())
+
+
+def test_scheduled_command_names_frozen_data_and_promotes(project):
+    project.write({".gitignore": "sales", "sales/day": "monday", "tables/a.csv": ""})
+    flags = "--name=nightly", "--schedule=0 6 1 6 *", "--data=sales", "--promote=nightly@best"
+    warned = project.start("mesonctl", "run", *flags, "--", "cp", "sales/day", "model").stderr
+    assert "present content of sales, tables; to read newer data" in warned
+    id = meson.Run(project.run("mesonctl", "run", "nightly")).wait(show=False).id
+    assert fetch(project, id) == {"model": "monday"}
+    assert "it keeps none" in project.error("mesonctl", "run", "--promote=nightly@best", "--", "true")
+    assert (meson.alias("nightly@best") / "model").read_text() == "monday"
