@@ -18,8 +18,10 @@ CHAINS = 10
 PATHS = ["a", "b", "'two words'", ".hidden", "d", "d/a", "d/e", "d/e/a", "out", "out/a", "data/a", "data/new"]
 ACTIONS = [
     *["echo {n} > {p}", "mkdir -p $(dirname {p}); echo {n} > {p}", "echo {n} >> {p}", ": > {p}", "sed -i s/^/x/ {p}"],
-    *["mv {p} {q}", "cp -r {p} {q}", "gzip -n {p}", "ln -s {p} {q}", "test -f {p} && chmod +x {p}", "mkdir -p {p}"],
+    *["mv {p} {q}", "gzip -n {p}", "ln -s {p} {q}", "test -f {p} && chmod +x {p}", "mkdir -p {p}"],
     *["rm {p}", "rm -r {p}", "rm -rf {p}; echo {n} > {p}", "rm -f {p}; mkdir -p {p}/e", "rm -f {p}/*", "rmdir {p}"],
+    # A direct copy of a folder into itself would stop at a point that depends on the numbers of the inodes.
+    "cp -r {p} copy && mv copy {q}; rm -rf copy",
     *["cat {p}", "ls -A {p}", "cp -p {p} {q}", "touch -r {p} time && echo {n} > {p} && touch -r time {p}"],
 ]
 STATE = r"""
