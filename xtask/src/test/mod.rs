@@ -35,7 +35,8 @@ pub(crate) struct Options {
     #[arg(long)]
     quick: bool,
     /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch,
-    /// `clusters` those on a busy Slurm and Kubernetes, and `differential` generated Python workflows.
+    /// `clusters` those on a busy Slurm and Kubernetes, `cgroups` those in a virtual machine, and
+    /// `differential` generated Python workflows.
     #[arg(long, conflicts_with = "quick")]
     long: bool,
     /// Skip the checks of `cargo xtask verify`.
@@ -163,6 +164,10 @@ impl TestRun {
                 clusters::command,
             )
         };
+        let cgroups = || {
+            self.build()?;
+            self.quiet_suite("tests of control groups", &Tools::new()?, clusters::cgroups)
+        };
         let differential = || {
             self.build()?;
             let mut tools = Tools::new()?;
@@ -172,6 +177,7 @@ impl TestRun {
         match filter {
             Some("differential") => differential(),
             Some("clusters") => clusters(),
+            Some("cgroups") => cgroups(),
             Some("callbacks") => callbacks(),
             Some(filter) => self.filtered("long", filter),
             None => all_passed(vec![
@@ -179,6 +185,7 @@ impl TestRun {
                 differential(),
                 all_passed(self.front_ends(&Tools::new()?, python::LARGE).into()),
                 callbacks(),
+                cgroups(),
                 clusters(),
             ]),
         }
