@@ -1,6 +1,10 @@
-"""The files of scripts: between parallel steps, after a failure, in place, and in a deployment."""
+"""The files of scripts: between parallel steps, after a failure, in place, on a full disk, and in a deployment."""
+
+import os
+import re
 
 import pytest
+from conftest import program
 from test_scripts import fetch, run
 
 import meson
@@ -143,3 +147,29 @@ def test_scheduled_command_names_frozen_data_and_promotes(project):
     assert fetch(project, id) == {"model": "monday"}
     assert "it keeps none" in project.error("mesonctl", "run", "--promote=nightly@best", "--", "true")
     assert (meson.alias("nightly@best") / "model").read_text() == "monday"
+
+
+# Only this shell has the small disk, and its processes end with it.
+SMALL_DISK = """
+    ip link set lo up
+    mkdir -p $DATA/$PART
+    mount -t tmpfs -o size=200m small $DATA/$PART
+    $MESOND dev --data $DATA --agents 1 >$DATA.log 2>&1 &
+    curl -fso /dev/null --noproxy '*' --retry 60 --retry-delay 1 --retry-all-errors $MESON_URL/readyz
+    timeout 60 $MESONCTL run -- sh -c 'echo new >model; rm rows; cat /dev/zero >big' >&2 || echo "exit code $?"
+    timeout 60 $MESONCTL run -- cat model 2>>$DATA.log
+"""
+
+
+@pytest.mark.parametrize("part", ["mesos/agents", "."], ids=["agent", "laptop"])
+def test_script_that_fills_the_disk_fails_alone(project, part, tmp_path_factory):
+    files = {"model": "old\n", "rows": "rows"}
+    project.write(files)
+    isolated = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    isolated += ["--map-root-user"] if os.getuid() else []
+    variables = {"DATA": str(tmp_path_factory.mktemp("disk")), "PART": part, "MESON_URL": "http://127.0.0.1:7070"}
+    variables |= {name.upper(): program(name) for name in ("mesond", "mesonctl")}
+    done = project.start(*isolated, "sh", "-ec", SMALL_DISK, **variables)
+    assert {it.name: it.read_text() for it in project.folder.iterdir()} == files
+    assert re.search("disk.* is full|No space left on device", done.stderr), done.stderr
+    assert (done.stdout.splitlines()[:2], done.returncode) == (["exit code 1", "old"], 0), done.stderr
