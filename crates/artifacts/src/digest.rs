@@ -3,9 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use ring::digest::SHA256;
 use serde::{Deserialize, Serialize};
-use sha2::Digest as _;
-use sha2::Sha256;
 
 const PREFIX: &str = "sha256:";
 
@@ -17,7 +16,12 @@ pub struct Digest([u8; 32]);
 impl Digest {
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        Self::from_ring(ring::digest::digest(&SHA256, bytes))
+    }
+
+    /// On a processor without SHA instructions, `ring` has vector code, and `sha2` does not.
+    pub(crate) fn from_ring(digest: ring::digest::Digest) -> Self {
+        Self(std::array::from_fn(|at| digest.as_ref()[at]))
     }
 
     #[must_use]

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
 use futures::stream::FusedStream;
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::digest::Digest;
@@ -16,10 +16,18 @@ use crate::error::Error;
 pub(crate) const BLOCK_BYTES: usize = 1 << 20;
 
 /// Hashes and counts the bytes that are written to it.
-#[derive(Default)]
 pub(crate) struct Hasher {
-    hash: Sha256,
+    hash: Context,
     bytes: u64,
+}
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Self {
+            hash: Context::new(&SHA256),
+            bytes: 0,
+        }
+    }
 }
 
 impl Hasher {
@@ -30,7 +38,7 @@ impl Hasher {
 
     /// Returns the digest and the number of bytes.
     pub(crate) fn finish(self) -> (Digest, u64) {
-        (Digest::from_bytes(self.hash.finalize().into()), self.bytes)
+        (Digest::from_ring(self.hash.finish()), self.bytes)
     }
 }
 
