@@ -88,7 +88,8 @@ def test_steps_share_the_memory_of_the_container(container):
 def test_steps_share_the_cores_of_the_container(container, cpus):
     container.set({"cpu.max": f"{cpus}00000 100000"})
     container.serve()
-    assert container.offer("cpus", 64) == cpus
+    # A step with two cores can run alone on one.
+    assert container.offer("cpus", 64) == max(cpus, 2)
     # The coordinator has read the limit. With it, the emulated agents would miss their heartbeats.
     container.set({"cpu.max": "max"})
     container.check_turns("sleep 10", cpus=cpus / 2 + 0.25, mem="50m")

@@ -253,8 +253,7 @@ fn resources(options: &Options, number: usize) -> String {
 }
 
 fn processors() -> usize {
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    cpus.max(2)
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 fn memory_mib() -> u64 {
@@ -275,7 +274,8 @@ fn default_resources(data: &Path, number: usize) -> String {
     };
     format!(
         "cpus:{};mem:{};disk:{}{gpus}",
-        processors() as f64 + EXECUTOR_CPUS,
+        // On one core, a step that requests two runs alone.
+        processors().max(2) as f64 + EXECUTOR_CPUS,
         memory_mib() + EXECUTOR_MIB,
         // The size of some file systems varies, and an agent with running steps must keep its resources.
         disk.max(10_240).next_power_of_two()
