@@ -135,6 +135,7 @@ def test_results_can_differ_where_nothing_is_lost():
     tables = [pd.DataFrame({"a": [1]}), pd.DataFrame(), [], pd.DataFrame({"a": [0.5, None]})]
     pd.testing.assert_frame_equal(concat(tables), pd.DataFrame({"a": [1, 0.5, None]}))
     assert list(concat([pd.DataFrame({"a": [1]}, index=index) for index in ([0], [7], [7])]).index) == [0, 7, 7]
+    assert list(concat([pd.DataFrame({"a": [1, 2]}, index=pd.RangeIndex(2, name="epoch"))] * 2).index) == [0, 1, 0, 1]
     assert concat([pa.table({"a": [None]}), pa.table({"a": ["x"]})])["a"].to_pylist() == [None, "x"]
     assert concat([pl.DataFrame({"a": [None]}), pl.DataFrame({"a": ["x"]})])["a"].to_list() == [None, "x"]
     assert concat([np.array(["a"]), np.array([]), np.array(["bcd"])]).tolist() == ["a", "bcd"]

@@ -76,7 +76,8 @@ def join_pandas(parts: list[Any]) -> Any:
     """Joins frames or series. pandas alone would make objects of differing categories, and of partly empty columns."""
     pandas = import_module("pandas")
     is_numbered = all(
-        type(it.index) is pandas.RangeIndex and it.index.equals(pandas.RangeIndex(len(it))) for it in parts
+        type(it.index) is pandas.RangeIndex and it.index.name is None and it.index.equals(pandas.RangeIndex(len(it)))
+        for it in parts
     )
     if parts[0].ndim == 1:
         return pandas.concat(_with_one_type(parts), ignore_index=is_numbered)

@@ -372,7 +372,7 @@ def _schema_for_pandas(files: list[_File]) -> Any:
     if len(first.index_columns) > 1:
         return None
     start, step, rows = ranges[0].start, ranges[0].step, sum(map(len, ranges))
-    if all(it == range(len(it)) for it in ranges):
+    if first.index_columns[0]["name"] is None and all(it == range(len(it)) for it in ranges):
         return _with_index(first.schema, [range(rows)])
     if all(it.step == step for it in ranges) and all(a[-1] + step == b.start for a, b in zip(ranges, ranges[1:])):
         return _with_index(first.schema, [range(start, start + rows * step, step)])
