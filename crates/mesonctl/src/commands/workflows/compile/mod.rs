@@ -118,6 +118,7 @@ pub(crate) async fn compile(
 /// Returns whether a file with the ending of Python is in the workflow language, which has no imports.
 fn is_language(file: &str) -> bool {
     let text = std::fs::read_to_string(file).unwrap_or_default();
+    let text = text.trim_start_matches('\u{feff}');
     let starts = |word: &str| text.lines().any(|line| line.starts_with(word));
     text.contains("workflow(") && !starts("import ") && !starts("from ")
 }
