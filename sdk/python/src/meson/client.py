@@ -13,6 +13,7 @@ import socket
 import ssl
 import sys
 import time
+from functools import lru_cache
 from http.client import HTTPException
 from urllib.error import HTTPError, URLError
 from urllib.parse import quote, urlencode
@@ -432,6 +433,12 @@ def _toml_subset(text: str) -> dict[str, Any]:
 
 
 def _trust(ca: str | None) -> ssl.SSLContext:
+    return _context(ca, os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR"))
+
+
+@lru_cache(maxsize=8)
+def _context(ca: str | None, *variables: str | None) -> ssl.SSLContext:
+    """Loading the authorities of the system takes longer than a request."""
     try:
         return ssl.create_default_context(cadata=ca)
     except (ssl.SSLError, ValueError):
