@@ -21,6 +21,7 @@ mod graph;
 mod items;
 mod observed;
 mod outputs;
+mod passing;
 mod pause;
 mod repeat;
 mod rungs;

@@ -72,7 +72,9 @@ impl Transition<'_> {
             attempt,
             at: self.now,
         });
-        if let Some(asked) = asked {
+        if let Some(outputs) = self.passed_value(&instance) {
+            self.end_step(&instance, StepState::Succeeded, None, outputs);
+        } else if let Some(asked) = asked {
             self.emit(RunEvent::AttemptSized {
                 instance,
                 attempt,
