@@ -169,6 +169,7 @@ fn definition(number: usize) -> Definition {
         kind: ParamType::Int,
         default: Some(json!(0)),
         optional: None,
+        declared: None,
         doc: String::new(),
     }];
     definition

@@ -57,6 +57,15 @@ impl Resources {
         stated: false,
     };
 
+    /// Returns the most that a container may use. An async step without a request reserves less than it needs to start.
+    #[must_use]
+    pub fn cpu_limit(&self) -> MilliCpus {
+        match self.stated || self.cpus.0 == 0 {
+            true => self.cpus,
+            false => self.cpus.max(Self::DEFAULT.cpus),
+        }
+    }
+
     pub const ZERO: Self = Self {
         cpus: MilliCpus(0),
         mem: Bytes(0),

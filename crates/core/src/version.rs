@@ -90,6 +90,9 @@ impl ClusterVersion {
     pub const WORKER_WINDOWS: Self = Self::V4;
     pub const WORKFLOW_BACKUPS: Self = Self::V4;
 
+    /// A dynamic function has timers, cancels calls, and sends requests in groups. Attempts can add warnings to their run.
+    pub const AWAITING: Self = Self::V5;
+    pub const DECLARED_TYPES: Self = Self::V5;
     /// A bundle can be an index of chunks in the store.
     pub const CHUNKED_CODE: Self = Self::V5;
     pub const FAILURE_CAUSES: Self = Self::V5;

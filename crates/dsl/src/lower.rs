@@ -171,6 +171,7 @@ impl Lowering<'_, '_> {
                 kind: *kind,
                 default: default.clone(),
                 optional: None,
+                declared: None,
                 doc: doc.clone(),
             });
         }

@@ -19,6 +19,7 @@ mod graph;
 mod image;
 mod notify;
 mod options;
+mod param;
 mod templates;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,7 @@ pub use self::graph::Graph;
 pub use self::image::IN_IMAGE;
 pub use self::notify::NotifyOn;
 pub use self::options::ProcessOptions;
+pub use self::param::{Declared, Form, Param, ParamType};
 use crate::expression::{Expression, Template};
 use crate::ids::NodeId;
 use crate::matching::{Gang, Spread};
@@ -139,34 +141,6 @@ pub enum Replication {
     Regional,
     /// To several regions. Runs survive the loss of a region.
     Global,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Param {
-    /// Steps read the parameter as `MESON_PARAM_<NAME>`, and expressions as `params.<name>`.
-    pub name: String,
-    #[serde(rename = "type")]
-    pub kind: ParamType,
-    /// Used if the caller passes no value. `None`: the parameter is required.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(with = "crate::json")]
-    pub default: Option<Value>,
-    /// Set if the default is null, which `default` cannot express. A string that can be read as this type is converted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub optional: Option<ParamType>,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub doc: String,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ParamType {
-    String,
-    Int,
-    Float,
-    Bool,
-    List,
-    Any,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -701,7 +675,10 @@ impl Definition {
             .has_optional_params()
             .then_some(ClusterVersion::OPTIONAL_PARAMS);
         let all = self.nodes.iter().map(needs).chain(residency).chain(params);
-        all.max().unwrap_or(ClusterVersion::BASE)
+        let types = self
+            .has_declared_types()
+            .then_some(ClusterVersion::DECLARED_TYPES);
+        all.chain(types).max().unwrap_or(ClusterVersion::BASE)
     }
 }
 

@@ -259,6 +259,7 @@ fn dynamic(records: &mut dyn RecordsMut, instance: &Instance, change: &Change) {
             );
         }
         Change::Suspension(suspension) => journal.suspension = Some(suspension),
+        Change::Warned(text) => journal.warnings.push(text),
         Change::CalleeAdded { callee, digest } => {
             records.put(RecordKey::Callee(journal.callees), Record::Callee(callee));
             (journal.callees, journal.digest) = (journal.callees.saturating_add(1), digest);
@@ -267,7 +268,7 @@ fn dynamic(records: &mut dyn RecordsMut, instance: &Instance, change: &Change) {
             let has_failures = state::step_record(records, instance)
                 .is_some_and(|it| it.failures != [0; FailureClass::COUNT]);
             // A function that makes progress can lose any number of processes.
-            if has_failures && matches!(entry, Entry::Started(_)) {
+            if has_failures && matches!(entry, Entry::Started(_) | Entry::Turn(_)) {
                 with_step(records, instance, |it| it.failures.fill(0));
             }
             let key = RecordKey::Entry(journal.entries);

@@ -12,10 +12,11 @@ use super::plan::Plan;
 use super::record::{GroupState, Record, StepState};
 use super::records::Records;
 use super::scope::Scope;
-use super::state::{group, journal, summary};
+use super::state::{group, header, journal, summary};
 use super::undone;
 use crate::definition::Definition;
 use crate::ids::{Attempt, Instance, NodeId};
+use crate::units::Timestamp;
 
 /// A page ends when it has this many entries, or results of this size.
 const PAGE_ENTRIES: usize = 1_000;
@@ -35,6 +36,12 @@ pub struct Page {
     pub is_suspended: bool,
     /// Set if there is no new entry.
     pub activity: Option<Activity>,
+    /// Whether the run takes over the results of an earlier one. Only the first page says so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_continued: bool,
+    /// The clock of the leader. `None`: the cluster version is too low for turns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub now: Option<Timestamp>,
 }
 
 /// The tasks of the calls, while their function waits.
@@ -70,15 +77,18 @@ pub fn page(plan: &Plan, records: &dyn Records, attempt: Attempt, seen: u32) -> 
             break;
         };
         let result = match *entry {
-            Entry::Ended { id, has_succeeded } if number >= journal.outdated => {
-                result(plan, records, id, has_succeeded)
-            }
+            Entry::Ended {
+                id, has_succeeded, ..
+            } if number >= journal.outdated => result(plan, records, id, has_succeeded),
             _ => None,
         };
         if let Entry::Retried { from } = &*entry {
             let calls = undone_before(plan, records, number, from.as_deref());
             bytes += calls.len() * 8;
             undone.push(calls);
+        }
+        if let Entry::Turn(turn) = &*entry {
+            bytes += turn.size() as usize * 32;
         }
         bytes += serde_json::to_vec(&result).map_or(0, |it| it.len());
         entries.push((*entry, result));
@@ -91,6 +101,8 @@ pub fn page(plan: &Plan, records: &dyn Records, attempt: Attempt, seen: u32) -> 
         entries,
         undone: Some(undone),
         total: journal.entries,
+        is_continued: seen == 0 && header(records).is_some_and(|it| it.from.is_some()),
+        now: None,
         is_suspended: journal.suspension.is_some_and(|it| it.attempt == attempt),
     }
 }

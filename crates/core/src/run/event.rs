@@ -404,9 +404,8 @@ impl RunEvent {
             _ if self.failure().is_some_and(|it| it.cause.is_some()) => {
                 ClusterVersion::FAILURE_CAUSES
             }
-            Self::AttemptSuspended { .. } | Self::Dynamic { .. } => {
-                ClusterVersion::DYNAMIC_WORKFLOWS
-            }
+            Self::AttemptSuspended { .. } => ClusterVersion::DYNAMIC_WORKFLOWS,
+            Self::Dynamic { change, .. } => change.needs(),
             Self::Observed { .. } | Self::ResultsOutdated { .. } => ClusterVersion::OBSERVED_READS,
             Self::CancelForced { .. } => ClusterVersion::FORCED_CANCEL,
             Self::AttemptReturned { .. } => ClusterVersion::WORKER_WINDOWS,

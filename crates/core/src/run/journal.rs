@@ -10,6 +10,8 @@ use serde_json::Value;
 
 use crate::definition::Callee;
 use crate::ids::{Attempt, NodeId};
+use crate::units::Timestamp;
+use crate::version::ClusterVersion;
 
 /// Identifies a call in its run: the numbers of its callee and of its iteration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -35,6 +37,15 @@ pub struct Call {
     pub is_guarded: bool,
 }
 
+/// What has depended on timing in the function since its last turn. A replay repeats it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Turn {
+    /// The results, timers and readings of the clock, in their order. `sdk/python/src/meson/_dynamic/timeline.py` explains them.
+    pub moments: Vec<[i64; 4]>,
+    /// The positions of the calls that the function has cancelled. A call has no id until it has started.
+    pub cancelled: Vec<(u32, Option<CallId>)>,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Entry {
@@ -47,6 +58,9 @@ pub enum Entry {
     Ended {
         id: CallId,
         has_succeeded: bool,
+        /// Set after the first turn. It decides between the result and a timer, if both have waited for the function.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        at: Option<Timestamp>,
     },
     /// A user has retried the run. The function makes all its calls again.
     Retried {
@@ -54,6 +68,7 @@ pub enum Entry {
     },
     /// A user has cancelled the run. The calls that have not ended were killed. Later ones clean up.
     Cancelled,
+    Turn(Turn),
 }
 
 /// The counters of a journal, and the state of its function.
@@ -74,6 +89,16 @@ pub struct Journal {
     /// The step that the last retry has named. It ignores the cache.
     pub repeated: Option<String>,
     pub suspension: Option<Suspension>,
+    /// The number of moments and cancellations in the turns since the last retry.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub moments: u32,
+    /// Where the result may differ from that of plain Python. A graph can have these too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 /// An attempt of the function ends to free its resources, and the next one waits.
@@ -83,6 +108,9 @@ pub struct Suspension {
     /// The call that must end. `None`: any.
     pub until: Option<CallId>,
     pub is_over: bool,
+    /// The next timer of the function, which also ends the suspension.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timer: Option<Timestamp>,
 }
 
 /// A callee as a record.
@@ -121,9 +149,45 @@ pub enum Request {
         arguments: BTreeMap<String, Value>,
     },
     /// It is ignored if the function has not `seen` all entries.
-    Suspend { seen: u32, until: Option<CallId> },
+    Suspend {
+        seen: u32,
+        until: Option<CallId>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timer: Option<Timestamp>,
+    },
     /// From a called step, before it fails.
     Raise(String),
+    Turn {
+        /// See [`Journal::moments`].
+        number: u32,
+        turn: Turn,
+    },
+    /// From any attempt. See [`Journal::warnings`].
+    Warn(String),
+    /// Starts and turns in one commit.
+    Group(Vec<Request>),
+}
+
+impl Request {
+    /// Returns the requests of a group, or else the request itself.
+    pub fn parts(&self) -> &[Self] {
+        match self {
+            Self::Group(parts) => parts,
+            single => std::slice::from_ref(single),
+        }
+    }
+
+    pub fn needs(&self) -> ClusterVersion {
+        match self {
+            Self::Define { .. }
+            | Self::Start { .. }
+            | Self::Suspend { timer: None, .. }
+            | Self::Raise(_) => ClusterVersion::DYNAMIC_WORKFLOWS,
+            Self::Suspend { .. } | Self::Turn { .. } | Self::Warn(_) | Self::Group(_) => {
+                ClusterVersion::AWAITING
+            }
+        }
+    }
 }
 
 /// A committed change of a dynamic workflow.
@@ -139,6 +203,24 @@ pub enum Change {
         attempt: Attempt,
         cause: Cause,
     },
+    Warned(String),
+}
+
+impl Change {
+    pub(super) fn needs(&self) -> ClusterVersion {
+        match self {
+            Self::Appended(Entry::Turn(_) | Entry::Ended { at: Some(_), .. })
+            | Self::Suspension(Suspension { timer: Some(_), .. })
+            | Self::Warned(_) => ClusterVersion::AWAITING,
+            _ => ClusterVersion::DYNAMIC_WORKFLOWS,
+        }
+    }
+}
+
+impl Turn {
+    pub fn size(&self) -> u32 {
+        u32::try_from(self.moments.len() + self.cancelled.len()).unwrap_or(u32::MAX)
+    }
 }
 
 impl Journal {
@@ -150,9 +232,14 @@ impl Journal {
                 self.is_guarded |= call.is_guarded;
             }
             Entry::Retried { from } => {
-                (self.outdated, self.calls) = (self.entries, 0);
+                (self.outdated, self.calls, self.moments) = (self.entries, 0, 0);
                 (self.is_guarded, self.is_unwinding) = (false, false);
                 self.repeated.clone_from(from);
+            }
+            Entry::Turn(turn) => {
+                self.moments = self.moments.saturating_add(turn.size());
+                // Any task may wait in a `try` block.
+                self.is_guarded = true;
             }
             Entry::Cancelled => self.is_unwinding = true,
         }

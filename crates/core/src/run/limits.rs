@@ -40,6 +40,12 @@ pub const SELECTION_FUEL: u64 = 50_000_000;
 pub const CALLS: u32 = 100_000;
 /// Maximum number of its callees. Each new one costs as much as the submission of the whole definition.
 pub const CALLEES: u32 = 1_000;
+/// Maximum number of results, timers and readings of the clock that it records, since the last retry.
+pub const MOMENTS: u32 = 500_000;
+/// Maximum number of requests in a group, and of the calls that one request cancels.
+pub const GROUPED: usize = 256;
+/// Maximum number of warnings that attempts add to a run. Logs have the others.
+pub const WARNINGS: usize = 12;
 /// Maximum size of the arguments of a call, as JSON. They must fit into a task (1 MiB).
 pub const ARGUMENTS_BYTES: usize = 512 << 10;
 /// Maximum size of the description of an exception.

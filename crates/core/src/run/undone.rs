@@ -75,7 +75,9 @@ pub(super) fn calls<'e>(
     for entry in journal {
         match entry {
             Entry::Started(call) => calls.push(call),
-            Entry::Ended { id, has_succeeded } if *has_succeeded => drop(succeeded.insert(*id)),
+            Entry::Ended {
+                id, has_succeeded, ..
+            } if *has_succeeded => drop(succeeded.insert(*id)),
             Entry::Retried { .. } => calls.clear(),
             _ => {}
         }
@@ -132,7 +134,14 @@ mod tests {
                 is_guarded: false,
             };
             let has_succeeded = word != "failed";
-            [Entry::Started(call), Entry::Ended { id, has_succeeded }]
+            [
+                Entry::Started(call),
+                Entry::Ended {
+                    id,
+                    has_succeeded,
+                    at: None,
+                },
+            ]
         });
         let found = calls(&Vec::from_iter(entries), |_| false);
         found.into_iter().map(|it| it.0).collect()

@@ -109,6 +109,7 @@ fn dividing(rows: Value, body: Flow) -> Definition {
         kind: ParamType::Any,
         default: Some(value),
         optional: None,
+        declared: None,
         doc: String::new(),
     });
     definition.params = params.into();

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use meson_core::definition::{Callee, NodeKind};
 use meson_core::ids::{Attempt, NodeId};
 use meson_core::run::calls::{CallResult, page, with_callees};
-use meson_core::run::journal::{Call, CallId, Entry, Journal, Request};
+use meson_core::run::journal::{Call, CallId, Entry, Journal, Request, Turn};
 use meson_core::run::{
     FailureClass, Input, Outcome, Plan, Record, RecordKey, RecordsMut, Rejected, RunEvent,
     RunState, journal, limits,
 };
+use meson_core::units::Timestamp;
 use serde_json::json;
 
 use crate::flow::{Flow, all, seq, step};
@@ -90,7 +91,15 @@ fn refusal(world: &mut World, request: Request) -> String {
 
 fn suspend(world: &mut World, until: Option<CallId>) -> bool {
     let seen = journal(&world.records).entries;
-    send(world, 1, Request::Suspend { seen, until })
+    send(
+        world,
+        1,
+        Request::Suspend {
+            seen,
+            until,
+            timer: None,
+        },
+    )
 }
 
 fn attempts(world: &World) -> u32 {
@@ -139,6 +148,7 @@ fn repeated_and_stale_requests_change_nothing() {
         Request::Suspend {
             seen: 1,
             until: None,
+            timer: None,
         },
     ] {
         assert!(!send(&mut world, 1, request));
@@ -319,4 +329,80 @@ fn malformed_callees_are_refused() {
             callee: good
         }
     ));
+}
+
+fn cancelling(number: u32, id: CallId) -> Request {
+    let turn = Turn {
+        moments: Vec::new(),
+        cancelled: vec![(id.1, Some(id))],
+    };
+    Request::Turn { number, turn }
+}
+
+fn ended_calls(world: &World) -> Vec<CallId> {
+    let entries = page(&world.plan, &world.records, Attempt(1), 0).entries;
+    let ended = entries.iter().filter_map(|it| match it.0 {
+        Entry::Ended { id, .. } => Some(id),
+        _ => None,
+    });
+    ended.collect()
+}
+
+#[test]
+fn cancelled_call_ends_once_in_each_phase() {
+    let mut world = calling(false);
+    let callee = callee(seq([step("a"), step("b")]), "b");
+    assert!(send(&mut world, 1, Request::Define { number: 1, callee }));
+    let ids = [CallId(0, 1), CallId(1, 0), CallId(0, 0)];
+    let starts = Request::Group(vec![start(1), start_with(2, ids[1], false, "")]);
+    assert!(send(&mut world, 1, starts.clone()) && !send(&mut world, 1, starts));
+    world.fail("fit:1", FailureClass::Infrastructure);
+    for (number, id) in (0..).zip([ids, ids].concat()) {
+        assert!(send(&mut world, 1, cancelling(number, id)));
+        assert!(!send(&mut world, 1, cancelling(number, id)));
+    }
+    assert_eq!(ended_calls(&world), ids[..2]);
+    world.end("fit:0", Outcome::Killed);
+    world.succeed("a:0");
+    assert_eq!(ended_calls(&world), ids);
+    world.succeed(FUNCTION);
+    assert_eq!(world.state(), RunState::Succeeded);
+    assert_eq!(world.replayed(), world.records);
+}
+
+#[test]
+fn timer_wakes_a_function_without_a_call() {
+    let mut world = calling(false);
+    world.succeed("fit:0");
+    let (seen, timer) = (journal(&world.records).entries, Some(Timestamp(1 << 42)));
+    assert!(send(
+        &mut world,
+        1,
+        Request::Suspend {
+            seen,
+            until: None,
+            timer
+        }
+    ));
+    world.succeed(FUNCTION);
+    let record = world.step_record(&world.instance(FUNCTION)).unwrap();
+    assert_eq!((record.timer, attempts(&world)), (timer, 1));
+    world.fire(FUNCTION);
+    assert_eq!(attempts(&world), 2);
+}
+
+#[test]
+fn run_keeps_its_first_different_warnings() {
+    let mut world = calling(false);
+    for number in 0..100 {
+        send_as(
+            &mut world,
+            "fit:0",
+            1,
+            Request::Warn(format!("\x1b{}", number / 2)),
+        )
+        .unwrap();
+    }
+    let expected = Vec::from_iter((0..limits::WARNINGS).map(|it| format!(" {it}")));
+    assert_eq!(journal(&world.records).warnings, expected);
 }

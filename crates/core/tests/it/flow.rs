@@ -171,6 +171,7 @@ impl Flow {
             kind,
             default: Some(default),
             optional: None,
+            declared: None,
             doc: String::new(),
         };
         Definition {

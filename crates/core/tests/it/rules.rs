@@ -63,9 +63,16 @@ fn parameters_match_the_examples() {
             kind: read(&it["type"]),
             default: it.get("default").cloned(),
             optional: None,
+            declared: it
+                .get("form")
+                .map(|form| read(&json!({"name": "T", "form": form}))),
             doc: String::new(),
         }];
         let bound = params::bind(&definition, [("x".to_owned(), it["given"].clone())].into());
+        let warns = bound
+            .as_ref()
+            .is_ok_and(|bound| !params::warnings(&definition, bound).is_empty());
+        assert_eq!(warns, it["warns"] == true, "{it}");
         assert_eq!(json!(bound.ok())["x"], it["value"], "{it}");
     }
 }

@@ -51,6 +51,16 @@ pub(crate) async fn accept(
             other => other?,
         }
     }
+    if definition.has_declared_types() {
+        match node.require(ClusterVersion::DECLARED_TYPES).await {
+            Err(EngineError::ClusterVersion { .. }) => {
+                for param in &mut definition.params {
+                    param.declared = None;
+                }
+            }
+            other => other?,
+        }
+    }
     let (bytes, digest, plan) = validate(node, definition)?;
     let definition = plan.definition();
     let problems = node.misplaced_steps(definition);

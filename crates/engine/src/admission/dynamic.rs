@@ -16,16 +16,17 @@ pub(crate) async fn admit(
     step: &StepOf,
     mut request: Request,
 ) -> Result<Request, EngineError> {
-    match &mut request {
-        Request::Define { callee, .. } => admit_callee(node, step, callee).await?,
-        Request::Start { arguments, .. } => {
-            if let Some(copier) = Copier::of(node, step.plan.definition(), &step.header) {
+    if let Request::Define { callee, .. } = &mut request {
+        admit_callee(node, step, callee).await?;
+    }
+    if let Some(copier) = Copier::of(node, step.plan.definition(), &step.header) {
+        for part in request.parts() {
+            if let Request::Start { arguments, .. } = part {
                 copier
                     .copy_within(&files_in(arguments), node.timing().call / 2)
                     .await?;
             }
         }
-        Request::Suspend { .. } | Request::Raise(_) => {}
     }
     Ok(request)
 }

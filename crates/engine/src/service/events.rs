@@ -487,10 +487,18 @@ fn of_dynamic(change: &Change) -> (&'static str, String) {
         Change::Appended(Entry::Cancelled) => {
             ("unwinding", "runs once more to clean up".to_owned())
         }
+        Change::Appended(Entry::Turn(turn)) => match turn.cancelled.len() {
+            0 => (
+                "turn_recorded",
+                "records the order of its results and timers".to_owned(),
+            ),
+            count => ("calls_cancelled", format!("cancels {count} call(s)")),
+        },
+        Change::Warned(text) => ("warned", format!("warns: {text}")),
         Change::Suspension(it) if it.is_over => ("suspension_ended", "can continue".to_owned()),
         Change::Suspension(_) => (
             "suspension_requested",
-            "waits for a call, and ends its process".to_owned(),
+            "waits for a call or a timer, and ends its process".to_owned(),
         ),
         Change::Raised { .. } => ("exception_raised", "has raised an exception".to_owned()),
     }

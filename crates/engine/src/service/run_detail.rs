@@ -113,6 +113,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
         finished_at: None,
         error: Some(stuck.reason.clone()),
         failed_because_of: None,
+        warnings: Vec::new(),
         cancelling: false,
         retries: 0,
         version,

@@ -400,6 +400,7 @@ async fn shared_artifact_starts_a_run_with_the_file_of_its_owner() {
         kind: ParamType::Any,
         default: Some("none".into()),
         optional: None,
+        declared: None,
         doc: String::new(),
     }];
     let request = deployment(&serve);

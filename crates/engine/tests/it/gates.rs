@@ -390,6 +390,7 @@ async fn signals_and_artifacts_set_parameters() {
         kind,
         default: Some(json!("")),
         optional: None,
+        declared: None,
         doc: String::new(),
     };
     let mut serve = workflow("serve", noop("a"));

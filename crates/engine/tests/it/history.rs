@@ -26,6 +26,7 @@ fn report() -> Definition {
             kind: ParamType::String,
             default: None,
             optional: None,
+            declared: None,
             doc: String::new(),
         }],
         ..workflow("report", train)

@@ -70,6 +70,7 @@ async fn cached_step_runs_again_only_after_a_change() {
         kind: ParamType::Any,
         default: Some(json!(11)),
         optional: None,
+        declared: None,
         doc: String::new(),
     });
     let with_month = |id: &str, month: u32| SubmitRun {

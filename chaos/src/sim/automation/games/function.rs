@@ -8,8 +8,9 @@ use meson_core::definition::{Callee, Command, Definition, Join, Node, NodeKind, 
 use meson_core::expression::Template;
 use meson_core::ids::NodeId;
 use meson_core::run::calls::Page;
-use meson_core::run::journal::{Call, Request};
+use meson_core::run::journal::{Call, Request, Turn};
 use meson_core::run::{Failure, FailureClass};
+use meson_core::units::Timestamp;
 use meson_engine::{Engine, ErrorKind};
 use meson_protocol::calls::Exchange;
 use meson_protocol::token::ClusterSecret;
@@ -124,6 +125,15 @@ async fn attempt(users: &Users, process: Execution, body: &[Statement]) -> Resul
             journal.seen,
             page.total
         );
+        ensure!(
+            journal
+                .moments
+                .iter()
+                .zip(0..)
+                .all(|(it, number)| *it == number),
+            "wrong turns: {task} has read {:?}",
+            journal.moments
+        );
         let trace = program::trace(body, &|site, argument| {
             let recorded = journal
                 .calls
@@ -146,12 +156,22 @@ async fn attempt(users: &Users, process: Execution, body: &[Statement]) -> Resul
         );
         if let (Err(Stop::Waits(position)), false) = (&trace.end, page.is_suspended) {
             if let Some(call) = trace.calls.get(journal.calls.len()) {
-                next.request = Some(request_for(&journal, call)?);
+                let request = request_for(&journal, call)?;
+                next.request = Some(match (page.now, &request) {
+                    (Some(_), Request::Start { .. }) => {
+                        Request::Group(vec![turn(&journal), request])
+                    }
+                    _ => request,
+                });
             } else if users.one_in(4) {
                 let until = users.one_in(2).then_some(journal.calls[*position].id);
                 next.request = Some(Request::Suspend {
                     seen: journal.seen,
                     until,
+                    timer: page
+                        .now
+                        .filter(|_| until.is_none())
+                        .map(|it| Timestamp(it.0 + 700)),
                 });
             } else {
                 next.wait_ms = 2_000;
@@ -173,6 +193,23 @@ async fn attempt(users: &Users, process: Execution, body: &[Statement]) -> Resul
         sleep(Duration::from_secs(1)).await;
     }
     Ok(())
+}
+
+/// Returns the next turn. It cancels a call that has ended, which must change nothing.
+fn turn(journal: &Journal) -> Request {
+    let ended = journal
+        .calls
+        .iter()
+        .rfind(|it| journal.states[&it.id] != State::Running);
+    let number = journal.moments.len() as u32;
+    let turn = Turn {
+        moments: vec![[0, number.into(), 0, -1]],
+        cancelled: vec![(0, ended.map(|it| it.id))],
+    };
+    Request::Turn {
+        number: 2 * number,
+        turn,
+    }
 }
 
 /// Returns the request that starts a call, or that defines its callee first.

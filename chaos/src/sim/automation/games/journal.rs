@@ -14,6 +14,8 @@ pub(super) struct Journal {
     pub(super) callees: Vec<String>,
     /// Since the last retry.
     pub(super) calls: Vec<Call>,
+    /// Each has its own number, so a lost or repeated turn shows.
+    pub(super) moments: Vec<i64>,
     pub(super) states: BTreeMap<CallId, State>,
     /// The calls before the last retry that the function can continue.
     earlier: Vec<Call>,
@@ -35,7 +37,9 @@ impl Journal {
                 self.states.insert(call.id, State::Running);
                 self.calls.push(call);
             }
-            Entry::Ended { id, has_succeeded } => {
+            Entry::Ended {
+                id, has_succeeded, ..
+            } => {
                 let state = match result {
                     Some(CallResult::Outputs(outputs)) => {
                         State::Returned(outputs["v"].as_u64().unwrap_or_default() as u32)
@@ -46,6 +50,7 @@ impl Journal {
                 };
                 self.states.insert(id, state);
             }
+            Entry::Turn(turn) => self.moments.extend(turn.moments.iter().map(|it| it[1])),
             Entry::Retried { from } => self.retry(from, &undone.next().unwrap_or_default()),
             Entry::Cancelled => self
                 .states
@@ -63,6 +68,7 @@ impl Journal {
     }
 
     fn retry(&mut self, from: Option<String>, undone: &BTreeSet<CallId>) {
+        self.moments.clear();
         let mut calls = std::mem::take(&mut self.calls);
         calls.append(&mut self.earlier);
         if let Some(step) = from {

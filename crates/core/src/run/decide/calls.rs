@@ -11,7 +11,9 @@ use crate::definition::{Callee, Definition};
 use crate::ids::{Attempt, Instance, NodeId};
 use crate::run::event::RunEvent;
 use crate::run::input::Outcome;
-use crate::run::journal::{Call, CallId, Cause, Change, Entry, Request, StoredCallee, Suspension};
+use crate::run::journal::{
+    Call, CallId, Cause, Change, Entry, Request, StoredCallee, Suspension, Turn,
+};
 use crate::run::key::{Family, Scan};
 use crate::run::limits;
 use crate::run::plan::Plan;
@@ -20,6 +22,7 @@ use crate::run::record::{
 };
 use crate::run::records::Records;
 use crate::run::state::{group, header, journal, status};
+use crate::units::Timestamp;
 
 /// Maximum length of the texts with which a function describes a call or a callee.
 const LABEL_BYTES: usize = 200;
@@ -51,6 +54,12 @@ impl Transition<'_> {
             Request::Raise(exception) if exception.len() <= limits::EXCEPTION_BYTES => {
                 self.note_cause(instance, attempt, Cause::Exception(exception.clone()));
             }
+            Request::Warn(text) => {
+                let text = truncate(text, limits::REASON_BYTES).replace(char::is_control, " ");
+                if journal.warnings.len() < limits::WARNINGS && !journal.warnings.contains(&text) {
+                    self.change(instance, Change::Warned(text));
+                }
+            }
             _ if self.plan.function().as_ref() != Some(instance) => {
                 return Err(refused("only a dynamic workflow can call steps"));
             }
@@ -63,10 +72,26 @@ impl Transition<'_> {
                 call,
                 arguments,
             } if *number == journal.calls => self.start_call(instance, call, arguments)?,
-            // Without an active call, nothing would wake the function.
-            &Request::Suspend { seen, until }
+            Request::Turn { number, turn } if *number == journal.moments && turn.size() > 0 => {
+                self.take_turn(instance, turn)?;
+            }
+            Request::Group(parts) => {
+                let fits = |it| matches!(it, &Request::Start { .. } | &Request::Turn { .. });
+                if parts.len() > limits::GROUPED || !parts.iter().all(fits) {
+                    return Err(refused(
+                        "the group is too large, or has other requests than starts and turns",
+                    ));
+                }
+                for part in parts {
+                    self.request(instance, attempt, part)?;
+                    self.run_queue();
+                }
+            }
+            // Without an active call or a timer, nothing would wake the function.
+            &Request::Suspend { seen, until, timer }
                 if seen == journal.entries
-                    && status(&self.records).is_some_and(|it| it.live > 1 || it.todo > 0) =>
+                    && (timer.is_some()
+                        || status(&self.records).is_some_and(|it| it.live > 1 || it.todo > 0)) =>
             {
                 let until = until.filter(|it| self.is_under_way(*it));
                 self.change(
@@ -75,6 +100,7 @@ impl Transition<'_> {
                         attempt,
                         until,
                         is_over: false,
+                        timer,
                     }),
                 );
             }
@@ -83,10 +109,49 @@ impl Transition<'_> {
         Ok(())
     }
 
+    fn take_turn(&mut self, function: &Instance, turn: &Turn) -> Result<(), Rejected> {
+        if journal(&self.records).moments.saturating_add(turn.size()) > limits::MOMENTS {
+            return Err(refused(format!(
+                "the run has reached the limit of {} results, timers and readings of the clock; end its loop, or wait in a step",
+                limits::MOMENTS
+            )));
+        }
+        if turn.cancelled.len() > limits::GROUPED {
+            return Err(refused("the turn cancels too many calls at once"));
+        }
+        self.change(function, Change::Appended(Entry::Turn(turn.clone())));
+        for id in turn.cancelled.iter().filter_map(|it| it.1) {
+            self.cancel_call(id);
+            self.run_queue();
+        }
+        Ok(())
+    }
+
+    /// Kills the steps of a call. A single step ends the call when its process has ended; a loop ends it at once.
+    fn cancel_call(&mut self, id: CallId) {
+        let Some((_, body)) = self.plan.call(id).filter(|_| self.is_under_way(id)) else {
+            return;
+        };
+        match self.step_record(&body).map(|it| it.phase) {
+            Some(StepPhase::Attempt) => self.kill(&body, KillReason::Cancelled),
+            Some(_) => self.end_step(&body, StepState::Killed, None, BTreeMap::new()),
+            None => {
+                self.end(body.clone(), Err("the function has cancelled it".into()));
+                self.kill_below(&body, KillReason::Cancelled, None, None, false);
+            }
+        }
+    }
+
     fn is_under_way(&self, call: CallId) -> bool {
         let state = self.state();
         self.plan.call(call).is_some_and(|(_, body)| {
-            state.is_current(&body) && !state.is_done(&body) && !state.has_failed(&body)
+            let is_killed = state
+                .step(&body)
+                .is_some_and(|it| it.state == StepState::Killed);
+            state.is_current(&body)
+                && !is_killed
+                && !state.is_done(&body)
+                && !state.has_failed(&body)
         })
     }
 
@@ -231,9 +296,14 @@ impl Transition<'_> {
             return;
         };
         let id = CallId(callee, iteration);
+        let at = (journal(&self.records).moments > 0).then_some(self.now);
         self.change(
             &function,
-            Change::Appended(Entry::Ended { id, has_succeeded }),
+            Change::Appended(Entry::Ended {
+                id,
+                has_succeeded,
+                at,
+            }),
         );
         let waits = |it: &Suspension| !it.is_over && it.until.is_none_or(|until| until == id);
         if let Some(suspension) = journal(&self.records).suspension.filter(waits) {
@@ -244,12 +314,12 @@ impl Transition<'_> {
                     ..suspension
                 }),
             );
-            self.wake(function, suspension.attempt);
+            self.wake(function, suspension.attempt, self.now);
         }
     }
 
     /// Starts the next attempt of a suspended function. With a timer, it also starts at the end of a pause.
-    fn wake(&mut self, instance: Instance, attempt: Attempt) {
+    fn wake(&mut self, instance: Instance, attempt: Attempt, timer: Timestamp) {
         if self
             .step_record(&instance)
             .is_some_and(|it| it.attempt == attempt && it.phase == StepPhase::BackOff)
@@ -257,7 +327,7 @@ impl Transition<'_> {
             self.emit(RunEvent::TimerMoved {
                 instance,
                 attempt,
-                timer: self.now,
+                timer,
             });
         }
     }
@@ -281,8 +351,8 @@ impl Transition<'_> {
                     attempt,
                     at: self.now,
                 });
-                if suspension.is_over {
-                    self.wake(instance.clone(), attempt);
+                if let Some(timer) = suspension.is_over.then_some(self.now).or(suspension.timer) {
+                    self.wake(instance.clone(), attempt, timer);
                 }
             }
             None if !journal.is_unwinding || !matches!(outcome, Outcome::Succeeded { .. }) => {

@@ -62,7 +62,7 @@ impl Calls {
                         .and_modify(|it| it.end = Some(number));
                 }
                 Entry::Retried { .. } => calls.spans.clear(),
-                Entry::Defined { .. } | Entry::Cancelled => {}
+                Entry::Defined { .. } | Entry::Cancelled | Entry::Turn(_) => {}
             }
         }
         calls

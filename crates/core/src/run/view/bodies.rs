@@ -34,6 +34,9 @@ pub struct RunView {
     /// The steps whose failures made the run fail. Only in failed runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_because_of: Option<Vec<String>>,
+    /// Why the result may differ from that of plain Python.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     pub cancelling: bool,
     /// Number of retries of the run.
     pub retries: u32,

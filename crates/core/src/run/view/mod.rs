@@ -47,7 +47,7 @@ use super::plan::Plan;
 use super::record::{AttemptPlacement, GroupProgress, GroupRecord, Record, RunState, StepRecord};
 use super::records::Records;
 use super::scope::Scope;
-use super::state::{State, header, samples, status, summary};
+use super::state::{State, header, journal, samples, status, summary};
 use crate::ids::{Instance, IterPath, NodeId};
 
 /// Maximum number of iterations in one page.
@@ -68,6 +68,11 @@ pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
         finished_at: status.finished_at.map(|at| at.to_rfc3339()),
         error: status.error.clone(),
         failed_because_of: (status.state == RunState::Failed).then(|| failures::of_run(&state)),
+        warnings: [
+            crate::params::warnings(plan.definition(), &header.params),
+            journal(records).warnings,
+        ]
+        .concat(),
         cancelling: status.cancelling.is_some() && status.finished_at.is_none(),
         retries: status.generation,
         version: header.version,

@@ -7,6 +7,7 @@ use meson_core::run::calls::{Page, page};
 use meson_core::run::record::StepPhase;
 use meson_core::run::{Input, journal};
 use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
 use meson_protocol::calls::Exchange;
 use tokio::time::Instant;
 
@@ -14,7 +15,7 @@ use crate::actors::ActorLeader;
 use crate::actors::control::ChangeRun;
 use crate::admission::dynamic::admit;
 use crate::foundation::error::EngineError;
-use crate::machine::Reader;
+use crate::machine::{Reader, version_of};
 use crate::routing::{Leader, ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
@@ -41,10 +42,17 @@ impl ShardCall<ActorLeader> for CallSteps {
     async fn serve(mut self, leader: ActorLeader) -> Result<Option<Page>, EngineError> {
         let (until, seen) = (Instant::now() + self.wait(), self.exchange.seen);
         let mut known = seen;
-        if let Some(request) = self.exchange.request.take() {
+        let version = version_of(&leader.shard).await?;
+        if let Some(request) = self
+            .exchange
+            .request
+            .take()
+            .filter(|it| it.needs() <= version)
+        {
             let Some((instance, step)) = self.current(&leader, &leader.read().await?)? else {
                 return Ok(None);
             };
+            known = known.saturating_add(request.parts().len().try_into().unwrap_or(u32::MAX));
             let request = Box::new(admit(&leader.node, &step, request).await?);
             let input = Input::Dynamic {
                 instance,
@@ -57,7 +65,6 @@ impl ShardCall<ActorLeader> for CallSteps {
             }
             .serve(leader.clone())
             .await?;
-            known = known.saturating_add(1);
         }
         let mut changes = leader.node.updates().subscribe(&self.task.run);
         // Most commits of the run do not concern the journal, so this check must be cheap.
@@ -72,8 +79,9 @@ impl ShardCall<ActorLeader> for CallSteps {
         let function = self
             .current(&leader, &reader)?
             .filter(|(instance, step)| step.plan.function().as_ref() == Some(instance));
-        Ok(function.map(|(_, step)| {
-            page(
+        Ok(function.map(|(_, step)| Page {
+            now: (version >= ClusterVersion::AWAITING).then(|| leader.node.now()),
+            ..page(
                 &step.plan,
                 &reader.records(&self.task.run),
                 self.task.attempt,

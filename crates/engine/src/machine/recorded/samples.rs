@@ -771,6 +771,7 @@ fn dynamic_calls() -> Vec<RunEvent> {
         attempt,
         until: Some(id),
         is_over: false,
+        timer: Some(Timestamp(9_000)),
     };
     vec![
         changed(function.clone(), added),
@@ -785,11 +786,20 @@ fn dynamic_calls() -> Vec<RunEvent> {
         appended(Entry::Ended {
             id,
             has_succeeded: false,
+            at: Some(Timestamp(2_400)),
         }),
         appended(Entry::Retried {
             from: Some("train".to_owned()),
         }),
         appended(started),
+        appended(Entry::Turn(journal::Turn {
+            moments: vec![[0, 3, 2_450, -1]],
+            cancelled: vec![(2, Some(id))],
+        })),
+        changed(
+            function.clone(),
+            journal::Change::Warned("a seed".to_owned()),
+        ),
         appended(Entry::Cancelled),
         changed(function.clone(), journal::Change::Suspension(suspension)),
         RunEvent::AttemptSuspended {

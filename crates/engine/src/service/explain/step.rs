@@ -381,6 +381,15 @@ fn describe(record: &StepRecord, kind: &StepKind) -> String {
     if record.phase == StepPhase::BackOff && record.timer.is_none() {
         return "the function has freed its resources; it runs again when the call for which it waits has ended".to_owned();
     }
+    if let (StepPhase::BackOff, StepState::Waiting, Some(at)) =
+        (record.phase, record.state, record.timer)
+        && record.started_at.is_some()
+    {
+        return format!(
+            "the function has freed its resources; it runs again at {}, or when a call ends",
+            at.to_rfc3339()
+        );
+    }
     if record.phase == StepPhase::BackOff {
         return "ready to start".to_owned();
     }

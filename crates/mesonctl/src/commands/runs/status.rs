@@ -92,6 +92,7 @@ pub(crate) fn text(detail: &RunDetail, loops: &Loops, verbose: bool) -> String {
     let error = run.error.as_deref().filter(|error| !error.is_empty());
     let error = error.map(|error| errors::line(error, verbose));
     lines.extend(error.iter().map(|error| format!("  {error}")));
+    lines.extend(run.warnings.iter().map(|it| format!("  warning: {it}")));
     for notification in &detail.undelivered {
         let next = match notification.given_up {
             true => "given up after a day",

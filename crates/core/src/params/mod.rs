@@ -1,10 +1,12 @@
 //! Checks the parameters that a caller passes to a workflow, and adds defaults.
 
+mod forms;
+
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::definition::{Definition, Param, ParamType};
+use crate::definition::{Definition, Form, Param, ParamType};
 use crate::expression::long;
 use crate::suggest::hint;
 
@@ -87,7 +89,27 @@ pub fn bind(
     Ok(bound)
 }
 
+/// Returns a warning for each given string that has not become a value of the declared type.
+pub fn warnings(definition: &Definition, bound: &BTreeMap<String, Value>) -> Vec<String> {
+    let warning = |param: &Param| {
+        let (declared, value) = (param.declared.as_ref()?, bound.get(&param.name)?);
+        (param.default.as_ref() != Some(value) && declared.form.has_stray_text(value)).then(|| {
+            let shown: String = value.to_string().chars().filter(|it| !it.is_control()).take(60).collect();
+            format!(
+                "the parameter {:?} stays {shown}, and is not converted to {}; correct the value or the annotation",
+                param.name,
+                declared.name.replace(char::is_control, " ")
+            )
+        })
+    };
+    definition.params.iter().filter_map(warning).collect()
+}
+
 fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
+    let declared = param.declared.as_ref().zip(value.as_str());
+    if let Some(read) = declared.and_then(|(it, text)| it.form.read(text)) {
+        return Ok(read);
+    }
     let kind = param.optional.unwrap_or(param.kind);
     if kind.holds(&value) {
         return Ok(value);
@@ -96,13 +118,7 @@ fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
         Value::String(text) => match kind {
             ParamType::Bool if text.eq_ignore_ascii_case("true") => Some(Value::Bool(true)),
             ParamType::Bool if text.eq_ignore_ascii_case("false") => Some(Value::Bool(false)),
-            // Converted to a number, so that `1e-3` and `0.001` give the same value.
-            ParamType::Float => text
-                .trim()
-                .parse::<f64>()
-                .ok()
-                .filter(|number| number.is_finite())
-                .map(Value::from),
+            ParamType::Float => Form::Float.read(text),
             ParamType::List if !text.trim_start().starts_with(['[', '{']) => {
                 Some(separated(param, text))
             }
@@ -144,6 +160,11 @@ impl Param {
 }
 
 impl Definition {
+    /// Returns whether a parameter has a declared type. That needs cluster version 5.
+    pub fn has_declared_types(&self) -> bool {
+        self.params.iter().any(|it| it.declared.is_some())
+    }
+
     /// Returns whether a parameter has the default null. That needs cluster version 4.
     pub fn has_optional_params(&self) -> bool {
         self.params.iter().any(|it| it.optional.is_some())
@@ -189,6 +210,7 @@ mod tests {
             kind: *kind,
             default: default.clone(),
             optional: None,
+            declared: None,
             doc: String::new(),
         });
         Definition {
