@@ -68,7 +68,12 @@ pub fn add_shell(mut shell: BTreeMap<String, String>, env: &mut BTreeMap<String,
 pub fn limit_threads(spec: &LaunchSpec, env: &mut BTreeMap<String, String>) {
     let requested = || spec.resources.cpus.0.div_ceil(1000).max(1).to_string();
     let threads = env.remove(THREADS).unwrap_or_else(requested);
-    for name in ["OMP_NUM_THREADS", "POLARS_MAX_THREADS"] {
+    // For `n_jobs=-1`. With its own variable, Numba would raise an error in a program that asks for more threads.
+    let stated = spec.resources.stated.then_some("LOKY_MAX_CPU_COUNT");
+    for name in ["OMP_NUM_THREADS", "POLARS_MAX_THREADS"]
+        .into_iter()
+        .chain(stated)
+    {
         env.entry(name.to_owned())
             .or_insert_with(|| threads.clone());
     }

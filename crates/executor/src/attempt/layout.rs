@@ -45,6 +45,7 @@ pub(crate) const REASON: &str = "reason";
 /// The names in [`Layout::root`].
 pub(crate) const SOCKET: &str = "calls";
 pub(crate) const EXCEPTION: &str = "exception";
+pub(crate) const WARNING: &str = "warning";
 
 /// The folder of an attempt.
 #[derive(Debug, Clone)]

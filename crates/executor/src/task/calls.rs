@@ -21,7 +21,7 @@ use super::handover::Handover;
 use super::results::Results;
 use super::{Attempt, collect, inputs};
 use crate::attempt::folder::Folder;
-use crate::attempt::layout::{EXCEPTION, Layout, SOCKET};
+use crate::attempt::layout::{EXCEPTION, Layout, SOCKET, WARNING};
 use crate::attempt::render::with_files;
 use crate::client::coordinators::{LONGEST_PAUSE, REQUEST_TIMEOUT, short_body};
 use crate::client::retry::Retry;
@@ -194,6 +194,26 @@ pub(super) async fn report_exception(
         .await?;
     }
     Ok(())
+}
+
+/// Adds the warning that a Python step has written to its run. The log has it too, so a failure does not count.
+pub(super) async fn report_warning(attempt: &Attempt<'_>, secrets: &Secrets) {
+    let (path, mut text) = (attempt.layout.root().join(WARNING), String::new());
+    let read = open_file(&path).and_then(|it| {
+        it.take(4 * limits::REASON_BYTES as u64)
+            .read_to_string(&mut text)
+    });
+    if read.is_ok_and(|bytes| bytes > 0) {
+        // The next attempt of a warm process has the same folder.
+        let _ = std::fs::remove_file(path);
+        let body = json!(Exchange {
+            request: Some(Request::Warn(text)),
+            ..Exchange::default()
+        });
+        if !secrets.are_in_value(&body) {
+            let _ = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(exchange(attempt, &body))).await;
+        }
+    }
 }
 
 /// Returns the answer of a coordinator. `None`: the attempt is not the current one of a function.

@@ -7,12 +7,13 @@ use std::path::Path;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meson_artifacts::External;
+use meson_core::definition::KEPT_FILES;
 use meson_core::expression::{ArtifactRef, long};
 use meson_protocol::files::open_file;
 use serde_json::Value;
 
 use super::results::Results;
-use super::{Attempt, external, file_order, workdir};
+use super::{Attempt, external, file_order};
 use crate::attempt::layout::Layout;
 use crate::environment::variable;
 use crate::failure::TaskFailure;
@@ -45,7 +46,7 @@ pub(super) async fn outputs(
         .map(|artifact| artifact.name.clone())
         .collect();
     let mut declared = spec.outputs.clone();
-    declared.retain(|name| name != workdir::OUTPUT || !attempt.workdir.keeps());
+    declared.retain(|name| name != KEPT_FILES || !attempt.workdir.keeps());
     let parsed = outputs::parse(&content, &declared, &produced)?;
     // JSON may have written a value with escapes.
     if parsed
@@ -83,9 +84,9 @@ pub(super) async fn outputs(
     if declared.len() < spec.outputs.len() {
         attempt.workdir.check_files(attempt).await?;
         let folder = attempt.workdir.gather(attempt, &secrets.masker()).await?;
-        let stored = results.store(workdir::OUTPUT, &folder).await?;
+        let stored = results.store(KEPT_FILES, &folder).await?;
         all.insert(
-            workdir::OUTPUT.to_owned(),
+            KEPT_FILES.to_owned(),
             file_order::reference(&stored, folder).await?,
         );
     }

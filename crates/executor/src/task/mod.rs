@@ -353,6 +353,7 @@ impl Attempt<'_> {
             never = report.follow(&self.context.changes) => match never {},
         };
         drop(progress);
+        let full_disk = self.workdir.make_room(self).await;
         self.workdir.has_checkpoint.store(
             training.has_checkpoint.load(Ordering::Relaxed),
             Ordering::Relaxed,
@@ -391,6 +392,7 @@ impl Attempt<'_> {
                 let reason = format!("the step ran longer than its timeout of {limit}");
                 failed(TaskFailure::timeout(reason), usage)
             }
+            EndCause::Exited { .. } if let Some(failure) = full_disk => failed(failure, usage),
             EndCause::Exited {
                 exit,
                 out_of_memory,
@@ -416,6 +418,7 @@ impl Attempt<'_> {
                     };
                 }
                 let collect = async {
+                    calls::report_warning(self, secrets).await;
                     training.commit_score().await?;
                     collect::outputs(self, secrets).await
                 };

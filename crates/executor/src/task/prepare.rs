@@ -13,7 +13,7 @@ use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
 use super::{Attempt, checkpoints, observing, project};
-use crate::attempt::layout::{EXCEPTION, Layout, SOCKET};
+use crate::attempt::layout::{EXCEPTION, Layout, SOCKET, WARNING};
 use crate::attempt::render::{as_file, with_paths};
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
@@ -60,13 +60,15 @@ pub fn open_to_container(layout: &Layout, user: ContainerUser) -> io::Result<()>
 
 /// Lets a container use the further files that the Python package needs. Must be called before the container starts.
 pub(super) fn open_to_python(layout: &Layout) -> io::Result<()> {
-    let [socket, exception] = [SOCKET, EXCEPTION].map(|it| layout.root().join(it));
+    let [socket, exception, warning] =
+        [SOCKET, EXCEPTION, WARNING].map(|it| layout.root().join(it));
     fs::write(&exception, "")?;
+    fs::write(&warning, "")?;
     for folder in [layout.scratch(), layout.fetched()] {
         fs::create_dir_all(&folder)?;
         fs::set_permissions(folder, fs::Permissions::from_mode(0o777))?;
     }
-    for file in [socket, exception, layout.reads()]
+    for file in [socket, exception, warning, layout.reads()]
         .iter()
         .filter(|it| it.exists())
     {
@@ -141,7 +143,10 @@ pub(super) async fn download(
             TaskFailure::infrastructure(format!("cannot write {}: {error}", file.display()))
         })?;
     }
-    attempt.workdir.prepare(attempt, artifacts).await?;
+    attempt
+        .workdir
+        .prepare(attempt, artifacts, &secrets.masker())
+        .await?;
     observing::begin(attempt, is_unpacked).await?;
     Ok(provided)
 }

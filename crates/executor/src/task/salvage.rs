@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use meson_core::definition::KEPT_FILES;
 use meson_core::run::FailureClass;
 use meson_protocol::task::SaveTraining;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::Attempt;
 use super::checkpoints::tell;
 use super::results::Results;
-use super::{Attempt, workdir};
 use crate::attempt::masking::Masker;
 use crate::attempt::outcome::Outcome;
 use crate::attempt::runner::StopSignal;
@@ -36,7 +37,10 @@ pub(super) async fn store(
         }
         Outcome::Completed(_) => return,
     };
-    if attempt.payload.spec.task.rank > 0 || !attempt.workdir.has_files(attempt).await {
+    // The upload reports an error of the listing.
+    if attempt.payload.spec.task.rank > 0
+        || !attempt.workdir.has_files(attempt).await.unwrap_or(true)
+    {
         return;
     }
     let stored = tokio::select! {
@@ -82,7 +86,7 @@ async fn upload(attempt: &Attempt<'_>, masker: &Masker, is_stopped: bool) -> Res
         .await
         .map_err(|it| it.0.message)?;
     let stored = Results::new(attempt, &layout)
-        .store(workdir::OUTPUT, &folder)
+        .store(KEPT_FILES, &folder)
         .await;
     request.left = Some(stored.map_err(|it| it.0.message)?.digest);
     match tell(attempt.coordinators, &request).await?.has_left_files {

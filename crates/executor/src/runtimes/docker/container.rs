@@ -247,7 +247,7 @@ impl Container {
                 memory_swap: limit(self.resources.mem.0),
                 // The default of 64 MiB is too small for the data loaders of PyTorch. The limit above includes it.
                 shm_size: limit(self.resources.mem.0.max(64 << 20)),
-                nano_cpus: limit(self.resources.cpus.0.saturating_mul(1_000_000)),
+                nano_cpus: limit(self.resources.cpu_limit().0.saturating_mul(1_000_000)),
                 // NCCL locks memory.
                 ulimits: gpus.is_some().then(|| {
                     vec![ResourcesUlimits {

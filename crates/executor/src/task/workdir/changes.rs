@@ -27,6 +27,8 @@ pub(super) enum Change {
     Deleted,
     /// The file has changed, but is not kept.
     Withheld,
+    /// The script has got this folder as `data`, and has written to it.
+    InData,
 }
 
 impl Change {
@@ -67,6 +69,7 @@ pub(super) fn write(changes: &Changes, kept: &Path) -> io::Result<()> {
             Change::Linked(target) => (b'l', target.as_os_str().as_bytes()),
             Change::Deleted => (b'd', &[][..]),
             Change::Withheld => (b'w', &[][..]),
+            Change::InData => (b'i', &[][..]),
         };
         list.extend(
             [
@@ -112,6 +115,7 @@ pub(super) fn read(kept: &Path) -> io::Result<Changes> {
         let change = match letter {
             b'l' => Change::Linked(path(target)),
             b'd' => Change::Deleted,
+            b'i' => Change::InData,
             _ => Change::Withheld,
         };
         changes.insert(path(name), change);

@@ -147,15 +147,24 @@ impl Earlier {
         &self,
         layout: &Layout,
         reserved: &[PathBuf],
+        data: &[PathBuf],
         now: SystemTime,
     ) -> io::Result<Vec<String>> {
         let all = self
             .layers
             .iter()
             .map(|it| changes::read(&it.folder.canonicalize()?));
-        let all = all.collect::<io::Result<Vec<_>>>()?;
+        let (mut all, mut notes) = (all.collect::<io::Result<Vec<_>>>()?, BTreeSet::new());
+        for (name, _) in all
+            .iter_mut()
+            .flat_map(|it| it.extract_if(.., |_, it| *it == Change::InData))
+        {
+            if !data.iter().any(|it| name.starts_with(it)) && !layout.work().join(&name).exists() {
+                notes.insert(format!("{} has only the files that earlier scripts have written; to get all, name it in `data` here too", name.display()));
+            }
+        }
         let (last, work) = (self.last(&all), layout.work());
-        let (mut notes, mut new, rivals) = (BTreeSet::new(), Vec::new(), rivals(&last));
+        let (mut new, rivals) = (Vec::new(), rivals(&last));
         for (name, changes) in &last {
             let ((layer, change), shown) = (changes[0], name.display());
             let (step, mut taken) = (self.name(layer), reserved.iter().chain(&self.order.chosen));
@@ -216,7 +225,7 @@ impl Layer {
                 File::open(path)?.set_modified(time)
             }
             Change::Linked(target) => symlink(target, placing::clear(&work, name)?),
-            Change::Deleted | Change::Withheld => Ok(()),
+            Change::Deleted | Change::Withheld | Change::InData => Ok(()),
         }
     }
 }

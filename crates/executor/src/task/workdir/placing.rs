@@ -86,8 +86,12 @@ pub(super) fn move_in(layout: &Layout, source: &Path, name: &Path) -> io::Result
     }
     fs::rename(source, &target)?;
     let [from, to] = [source, &target].map(|it| it.strip_prefix(layout.root()).unwrap_or(it));
-    let up = PathBuf::from_iter(from.iter().skip(1).map(|_| ".."));
-    symlink(up.join(to), source)
+    symlink(link_text(from, to), source)
+}
+
+/// Returns the text of a link that leads to `target`. Both paths start at the same folder.
+pub(super) fn link_text(link: &Path, target: &Path) -> PathBuf {
+    PathBuf::from_iter(link.iter().skip(1).map(|_| "..")).join(target)
 }
 
 #[cfg(test)]

@@ -147,8 +147,7 @@ pub(super) fn gather(files: &Files, target: &Path) -> io::Result<Vec<PathBuf>> {
     for (name, link) in links {
         match link.path.canonicalize().ok().and_then(|it| names.get(&it)) {
             Some(linked) if !name.ancestors().skip(1).any(|it| files.contains_key(it)) => {
-                let up: PathBuf = name.iter().skip(1).map(|_| "..").collect();
-                symlink(up.join(linked), place(name)?)?;
+                symlink(super::placing::link_text(name, linked), place(name)?)?;
             }
             _ => left_out.push(name.clone()),
         }
