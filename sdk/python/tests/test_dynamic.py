@@ -388,3 +388,18 @@ def test_steps_of_notebooks_and_modules_keep_options(project):
         print(flow.submit().result)
     """
     assert project.run(*project.notebook(cells)) == "('set', 1)"
+
+
+def test_result_of_batches_has_items(result):
+    text = """
+        @step
+        def export():
+            Path(FOLDER, "rows.txt").write_text("a\\nb\\nc\\n")
+            return Path(FOLDER, "rows.txt")
+
+        @workflow(dynamic=True)
+        def flow():
+            parts = meson.batches(export(), 2)
+            return parts[-1].read_text() if parts else None
+    """
+    assert result(text) == "c\n"

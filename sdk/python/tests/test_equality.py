@@ -225,4 +225,9 @@ def test_sdk_and_language_give_the_same_definition(
     environment = {**os.environ, "MESON_URL": "http://127.0.0.1:1"}
     checked = subprocess.run([mesonctl, "check", str(file), "--json"], capture_output=True, text=True, env=environment)
     assert checked.returncode == 0, checked.stderr
-    assert canonical(getattr(flows, name).definition()) == canonical(json.loads(checked.stdout)["definition"])
+    definition = getattr(flows, name).definition()
+    for parameter in definition.get("params", ()):
+        # The language has no types for items.
+        if "declared" in parameter:
+            assert [*parameter.pop("declared")["form"]] == [parameter["type"]] == ["list"]
+    assert canonical(definition) == canonical(json.loads(checked.stdout)["definition"])

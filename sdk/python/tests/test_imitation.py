@@ -141,11 +141,13 @@ def test_lost_change_of_an_argument_gives_a_warning():
     for value, change in [
         ({"train": [float("nan")]}, lambda it: it["train"].append(1)),
         ({1, 2}, set.clear),
+        ([1], list.pop),
+        (numpy.random.default_rng(1), lambda it: it.random()),
         (SimpleNamespace(rate=0.5), lambda it: setattr(it, "weights_", [1])),
         (numpy.array([2, 1, numpy.nan]), lambda it: it.sort()),
         (pandas.DataFrame({"a": [1, None]}), lambda it: it.insert(0, "b", 2)),
     ]:
-        with pytest.warns(UserWarning, match="changes its argument `data` and returns nothing"):
+        with pytest.warns(UserWarning, match="changes its argument `data` and does not return it"):
             run(value, change)
         run(value, print)
-    run([1], list.pop)
+    run([1], lambda it: (it.pop(), it))

@@ -1,10 +1,12 @@
 """Rules that Rust has too, with the examples in tests/rules at the top of the repository."""
 
+import datetime
 import inspect
 import json
 import math
 import os
 import re
+import typing
 from contextlib import nullcontext
 from importlib import import_module
 from pathlib import Path
@@ -20,7 +22,7 @@ from meson.options import step_fields
 from meson.placeholders import KEYWORDS, RESERVED
 
 _TOP = Path(__file__).parents[3]
-pytestmark = pytest.mark.filterwarnings("error:local:UserWarning")
+pytestmark = pytest.mark.filterwarnings("error:local:UserWarning", "error:the parameter:UserWarning")
 
 
 def rule(name):
@@ -77,6 +79,13 @@ def test_parameters_match_the_examples(it):
     def flow(x):
         return [x]
 
+    if "hint" in it:
+        names = {**vars(typing), **vars(datetime), "Path": Path}
+        flow.__annotations__ = {"x": eval(it["hint"], names)}
+        assert workflow(flow).definition()["params"][0]["declared"]["form"] == it["form"]
+        with refused_if(it.get("warns"), UserWarning):
+            assert repr(workflow(flow).local(x=it["given"]).result) == repr([decode(it["value"])])
+        return
     types = {"string": str, "int": int, "float": float, "bool": bool, "list": list, "any": object}
     flow.__annotations__ = {"x": types[it["type"]]}
     flow.__defaults__ = (it["default"],) if "default" in it else None

@@ -173,3 +173,12 @@ def test_script_that_fills_the_disk_fails_alone(project, part, tmp_path_factory)
     assert {it.name: it.read_text() for it in project.folder.iterdir()} == files
     assert re.search("disk.* is full|No space left on device", done.stderr), done.stderr
     assert (done.stdout.splitlines()[:2], done.returncode) == (["exit code 1", "old"], 0), done.stderr
+
+
+def test_links_empty_folders_and_partial_data_are_named(project, tmp_path):
+    project.write({"a.txt": "a", "data/raw": "raw", ".gitignore": "data\n"})
+    (tmp_path / "b.txt").symlink_to("a.txt")
+    (tmp_path / "models").mkdir()
+    id, printed = start(project, ' sh("first", "cp data/raw data/new", data=["data"])(); sh("second", "ls data")()')
+    assert "are linked" in printed and "empty folder models" in printed
+    assert "data has only the files that earlier scripts have written" in log(project, id, "second")

@@ -78,6 +78,7 @@ if TYPE_CHECKING:
     from ._runtime.failures import StepOutOfMemory as StepOutOfMemory
     from ._runtime.failures import StepTimeout as StepTimeout
     from ._dynamic.futures import Future as Future
+    from ._dynamic.futures import as_completed as as_completed
     from .workflows import start as start
     from .workflows import workflow as workflow
 
@@ -99,6 +100,7 @@ _NAMES = {
     "alias": ("meson._graph.aliases", "alias"),
     "approval": ("meson._graph.programs", "approval"),
     "artifact": ("meson.options", "artifact"),
+    "as_completed": ("meson._dynamic.futures", "as_completed"),
     "auto": ("meson.options", "auto"),
     "batches": ("meson._graph.batch_steps", "batches"),
     "cache_key": ("meson._graph.cache_keys", "cache_key"),
@@ -154,7 +156,7 @@ _NAMES = {
 if not TYPE_CHECKING:
     _USUAL = {"batches", "concat", "inputs", "items", "output", "params", "pickle", "r", "text"}
     _USUAL |= {"alias", "checkpoint", "checkpoint_dir", "integers", "log", "log_uniform", "must_stop", "promote", "uniform"}
-    _USUAL |= {"Cancelled", "Future", "Script", "start"}
+    _USUAL |= {"Cancelled", "Future", "Script", "as_completed", "start"}
     __all__ = ["MesonError", *sorted(_NAMES.keys() - _USUAL)]
 
 # The packages that a template has imported, although the step has not come to their import yet. See `forks`.

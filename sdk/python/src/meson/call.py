@@ -69,7 +69,12 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
         raise _wrong(function, str(error)) from None
     if before_call:
         before_call()
-    result = function.call(positional, named)
+    # The iterations of a loop in a graph do the same.
+    is_watched = function.is_exact or not os.environ.get("MESON_ITERATION", "").strip("0-")
+    lost_changes = function.watch(arguments if is_watched else {}, positional, named)
+    result = function.call(positional, named, os.environ.get("MESON_START") == "warm")
+    if warning := lost_changes(result):
+        _warn(warning)
     # Only the first task of a gang has outputs.
     declared = [*values.outputs, *values.artifacts] if os.environ.get("MESON_GANG_RANK", "0") == "0" else []
     try:
@@ -84,6 +89,15 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
                 writer.output(name, value, function.is_exact)
     except MesonError as error:
         raise _wrong(function, f"returned a wrong value: {error}") from None
+
+
+def _warn(message: str) -> None:
+    """Writes a warning to the log, and for the executor, which adds it to the run."""
+    from contextlib import suppress
+
+    print(f"meson: warning: {message}", file=sys.stderr)
+    with suppress(OSError, KeyError), open(f"{os.environ['MESON_SANDBOX']}/warning", "w", encoding="utf-8") as file:
+        file.write(message)
 
 
 def module_name(file: str, exists: Any = os.path.isfile) -> str:
@@ -270,9 +284,9 @@ class Call:
             _run(self._function, values, before_call)
         except Exception as error:
             if self._options.get("raises"):
-                from ._runtime import failures
+                from ._runtime import exceptions
 
-                failures.write(error)
+                exceptions.write(error)
             _fail(error, self._options.get("dynamic", False))
         except SystemExit as exit:
             if exit.code is not None and not isinstance(exit.code, int):

@@ -123,6 +123,8 @@ class Template:
             return {"cold": "python3 is a program that starts Python as another process"}
         if is_function:
             call.handle_signals()
+            # Each attempt with a list or an object among its arguments needs it.
+            __import__("meson._runtime.mutation")
         with self._watcher as watcher:
             for index, (module, *names) in enumerate(imports):
                 before = _packages()

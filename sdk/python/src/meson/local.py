@@ -9,11 +9,12 @@ from __future__ import annotations
 import os
 import sys
 import time
+from contextlib import contextmanager
 from datetime import datetime, timezone
 
 from . import MesonError
-from ._graph import edges, parameters
-from ._local import differences, halving, mutation
+from ._graph import declarations, edges, parameters
+from ._local import differences, halving
 from ._local.attempts import Attempts
 from ._local.scope import ROUND, WORKFLOW, Known, part_of, resolve, text
 from ._values import long
@@ -23,6 +24,7 @@ from ._values.encoding import Encoder, decode
 from .flow import Call, ForEach, LoopVariable, Parallel, Recorded, Repeat, When, calls, flat, name_calls, parts_in
 from ._runtime.functions import Function
 from ._values.loops import combinations
+from ._runtime.warning import warn_user
 from .placeholders import RUN_ID, SCHEDULED
 from ._graph.recording import record
 from .results import StepResult
@@ -33,6 +35,7 @@ from .values import encode
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
     from typing import Any
 
     from .flow import Part
@@ -73,6 +76,7 @@ def run(workflow: Workflow, given: dict[str, object]) -> LocalRun:
     declared, values = parameters.of(workflow, given, files)
     recorded = record(workflow, declared, files)
     _refuse_programs(recorded)
+    declarations.add(recorded, files, [name for name, it in values.items() if isinstance(it, str)])
     local = _Local(files)
     try:
         result = local.run_workflow(recorded, values)
@@ -109,6 +113,7 @@ class _Local:
         self._allows_failures = False
         # The newest search of each step with trials.
         self._searches: dict[Call, halving.Search] = {}
+        self._warnings: list[str] = []
         self._differences = differences.Differences()
         now = datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         self._run: Known = {RUN_ID: "local", SCHEDULED: {OBJECT: {"type": "datetime", "value": now}}}
@@ -297,12 +302,7 @@ class _Local:
 
     def _call(self, call: Call, known: Known, trial: halving.Trial | None = None) -> None:
         arguments = resolve(call.arguments, known)
-        items = {source.name: value for source, value in known.items() if isinstance(source, LoopVariable)}
-        attempts = trial or Attempts()
-        row: Row = {"items": items, "outputs": {}, "state": "failed", "error": None, "seconds": None, "logged": []}
-        self.rows.setdefault(call, []).append(row)
-        started = time.perf_counter()
-        try:
+        with self.recorded(call, known, trial) as (row, attempts):
             if inner := call.workflow:
                 row["outputs"] = attempts.run(call, lambda: dict.fromkeys(call.outputs, self.run_workflow(inner, arguments)))
             elif call.best_of:
@@ -315,6 +315,17 @@ class _Local:
                 row["outputs"] = {name: chosen(arguments) for name in call.outputs}
             else:
                 row["outputs"] = self._function(call, arguments, known, attempts)
+
+    @contextmanager
+    def recorded(self, call: Call, known: Known, trial: halving.Trial | None = None) -> Iterator[tuple[Row, Attempts]]:
+        """Adds the row of an iteration. The block sets its outputs."""
+        items = {source.name: value for source, value in known.items() if isinstance(source, LoopVariable)}
+        attempts = trial or Attempts()
+        row: Row = {"items": items, "outputs": {}, "state": "failed", "error": None, "seconds": None, "logged": []}
+        self.rows.setdefault(call, []).append(row)
+        started = time.perf_counter()
+        try:
+            yield row, attempts
         except Exception as error:
             row["error"] = f"{type(error).__name__}: {error}"
             raise
@@ -334,42 +345,49 @@ class _Local:
         return {FILE: url}
 
     def _function(self, call: Call, arguments: dict[str, Any], known: Known, attempts: Attempts) -> dict[str, Any]:
-        env = {name: text(value, call, known) for name, value in call.fields.get("env", {}).items()}
-        changed: list[str] = []
+        env = self.variables(call, known)
 
         def attempt() -> dict[str, Any]:
-            with attempts.as_step(call, env):
-                return self._outputs(call, arguments, changed)
+            with attempts.as_step(call, env), self.calling(call, arguments) as (function, given, outputs):
+                return outputs(function.call(*given))
 
         outputs = attempts.run(call, attempt)
-        if changed:
-            differences.warn(
-                f"step {call.name}{call.place} changes its argument `{changed[0]}` and returns nothing; it has its own "
-                "copy, so other steps do not get the change; return the value, and pass that result on"
-            )
+        self.show_warnings()
         return outputs
 
-    def _outputs(self, call: Call, arguments: dict[str, Any], changed: list[str]) -> dict[str, Any]:
-        """Calls the function. If it returns nothing, adds the arguments that it has changed to `changed`."""
+    def variables(self, call: Call, known: Known) -> dict[str, str]:
+        return {name: text(value, call, known) for name, value in call.fields.get("env", {}).items()}
+
+    def show_warnings(self) -> None:
+        """A filter can turn a warning into an exception, which must not fail an attempt."""
+        while self._warnings:
+            warn_user(self._warnings.pop())
+
+    @contextmanager
+    def calling(self, call: Call, arguments: dict[str, Any]) -> Iterator[tuple[Function, Any, Callable[[object], dict[str, Any]]]]:
+        """Yields the function of a step, its arguments, and a function that returns the outputs for its result."""
         step = call.step
         target = targets.locate(step)
         function = Function(step.__name__, target.value if target else step, {"value": step.returns_value, **call.options})
         # A step on an agent has its own copy of each file.
-        positional, named = function.read(self._copied(arguments))
+        given = function.read(self._copied(arguments))
+        lost_changes = function.watch(arguments, *given)
+
+        def outputs(result: object) -> dict[str, Any]:
+            self._warnings += filter(None, [lost_changes(result)])
+            try:
+                values = function.outputs(result, list(call.outputs), lambda name: False)
+                encoded = {name: encode(Encoder(name, self._files.new_path), name, it, function.is_exact) for name, it in values.items()}
+            except MesonError as error:
+                raise MesonError(f"{step.__name__}(){call.place}: {error}") from None
+            # The next step may write a file with the same name.
+            copied: dict[str, Any] = self._copied(encoded)
+            return copied
+
         try:
-            result = function.call(positional, named)
+            yield function, given, outputs
         except SystemExit as exit:
             raise MesonError(f"{step.__name__}() has called sys.exit({exit.code!r})") from exit
-        try:
-            outputs = function.outputs(result, list(call.outputs), lambda name: False)
-            encoded = {name: encode(Encoder(name, self._files.new_path), name, it, function.is_exact) for name, it in outputs.items()}
-        except MesonError as error:
-            raise MesonError(f"{step.__name__}(){call.place}: {error}") from None
-        if result is None:
-            changed += mutation.changed(function, arguments, positional, named)
-        # The next step may write a file with the same name.
-        copied: dict[str, Any] = self._copied(encoded)
-        return copied
 
     def _copied(self, value: Any) -> Any:
         """Returns JSON with copies of the files of the user."""

@@ -30,6 +30,8 @@ class RunFailed(MesonError):
 class Run:
     """A run on the cluster. `meson.Run("k3x9ab")` finds one by its id or short id, and `meson.Run("last")` your newest."""
 
+    _warned: tuple[str, ...] = ()
+
     def __init__(self, id: str, client: Client | None = None) -> None:
         self._client = client or Client()
         self.id = resolve(self._client, id)
@@ -102,6 +104,7 @@ class Run:
         seen, view = 0, get()
         while True:
             show(view)
+            self._show_warnings(view.get("warnings", ()))
             if view["finished_at"] or view["state"] == "stuck":
                 break
             left = _UPDATE if end is None else min(_UPDATE, end - time.monotonic())
@@ -120,6 +123,14 @@ class Run:
             remedy = remedy if view["state"] == "failed" else ""
             raise RunFailed(f"run {self.id} {view['state']}: {reasons.of_end(self._client, view)}{remedy}\n{self.url}")
         return self
+
+    def _show_warnings(self, texts: list[str]) -> None:
+        from ._runtime.warning import announced, warn_user
+
+        for text in texts:
+            if text not in self._warned and text not in announced:
+                self._warned = (*self._warned, text)
+                warn_user(text)
 
     def cancel(self, reason: str = "", *, force: bool = False) -> None:
         """Cancels the run, and kills its tasks. With `force`, also its cleanup steps."""

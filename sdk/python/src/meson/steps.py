@@ -13,14 +13,15 @@ from ._runtime.context import caller, open_flow, plain_calls
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Coroutine, Mapping
     from typing import Any, Generic, Literal, TypeVar, overload
 
-    from typing_extensions import ParamSpec, Unpack
+    from typing_extensions import ParamSpec, Self, Unpack
 
     from . import options
     from ._dynamic.futures import Future
     from ._graph.cache_keys import CacheKey
+    from ._graph.hints import AsyncStep, Decorator, Results
 
     Arguments = ParamSpec("Arguments")
     Result = TypeVar("Result")
@@ -42,6 +43,8 @@ else:
 pairs = zip
 # The output of a step that does not name its outputs.
 RESULT = "result"
+# The thousandths of a core for an async step without `resources`, which mostly waits.
+WAITING_CPUS = 10
 
 
 class Step(Generic[Arguments, Result]):
@@ -85,11 +88,13 @@ class Step(Generic[Arguments, Result]):
 
     def _describe(self) -> None:
         """Reads the arguments of `@step`."""
-        from ._runtime.functions import defer_annotations
+        from ._runtime.functions import defer_annotations, is_async
         from .options import step_fields
 
         defer_annotations(self.__wrapped__)
         self.fields = step_fields(self._given)
+        if not self._given.get("resources") and not self._given.get("gang") and is_async(self.__wrapped__):
+            self.fields["resources"] = {**self.fields["resources"], "cpus": WAITING_CPUS}
         self.files = self.fields.pop("files", [])
         self.packages = self.fields.pop("packages", None)
         self.cached = self.fields.pop("cache", False)
@@ -139,7 +144,11 @@ class Step(Generic[Arguments, Result]):
     def __repr__(self) -> str:
         return f"<step {self.name}>"
 
-    def __call__(self, *positional: Arguments.args, **named: Arguments.kwargs) -> Result:
+    @overload
+    def __call__(self, *positional: Arguments.args, **named: Arguments.kwargs) -> Result: ...
+    @overload
+    def __call__(self, futures: list[Future[Any]] | dict[Any, Future[Any]], /, *positional: Any, **named: Any) -> Result: ...
+    def __call__(self, *positional: Any, **named: Any) -> Result:
         if running := caller():
             return running.call(self, positional, named)  # type: ignore[no-any-return]
         flow = open_flow()
@@ -148,7 +157,7 @@ class Step(Generic[Arguments, Result]):
                 self._warn_about_options()
             plain_calls.append({})
             try:
-                return self.__wrapped__(*positional, **{**self._fixed, **named})  # type: ignore[arg-type]
+                return self.__wrapped__(*positional, **{**self._fixed, **named})
             finally:
                 plain_calls.pop()
         from .options import missing_defaults
@@ -182,7 +191,7 @@ class Step(Generic[Arguments, Result]):
         max_failures: float | str = 0.0,
         zip: bool = False,
         **named: object,
-    ) -> Any:
+    ) -> Results[Result]:
         """Runs the step once for each item of a list, or for each combination of several lists.
 
         `fit.map(regions, depth=[2, 4, 8])` returns a list with the results. A failed iteration has the result None.
@@ -193,15 +202,15 @@ class Step(Generic[Arguments, Result]):
             zip: Runs the step for the first items of all lists, then for the second ones, and so on.
         """
         if running := caller():
-            return running.call(self.map, positional, dict(named, max_parallel=max_parallel, max_failures=max_failures, zip=zip))
+            return running.call(self.map, positional, dict(named, max_parallel=max_parallel, max_failures=max_failures, zip=zip))  # type: ignore[no-any-return]
         items = self._names(positional, named)
         flow = open_flow()
         if flow is None:
             from ._values.loops import combinations
 
-            return [self(**dict(pairs(items, values))) for values in combinations([*items.values()], zip)]  # type: ignore[call-arg]
+            return [self(**dict(pairs(items, values))) for values in combinations([*items.values()], zip)]  # type: ignore[call-overload, return-value]
         with flow.for_each(max_parallel=max_parallel, max_failures=max_failures, zip=zip, **items) as variables:
-            return self(**dict(pairs(items, variables if len(items) > 1 else [variables])))  # type: ignore[call-arg]
+            return self(**dict(pairs(items, variables if len(items) > 1 else [variables])))  # type: ignore[call-overload, no-any-return]
 
     def search(
         self,
@@ -243,15 +252,15 @@ class Step(Generic[Arguments, Result]):
         """Returns the step with some of its arguments, for example to pass the same value to each iteration of `map`."""
         return Step(self.__wrapped__, self._given, {**self._fixed, **named}, self.homes, self.awaited)
 
-    def after(self, *futures: Future[Any]) -> Step[Arguments, Result]:
+    def after(self, *futures: Future[Any]) -> Self:
         """Returns the step with futures that must succeed first, without their values: `report.after(saved).start()`."""
         if caller() is None:
             raise _wrong_call(f"{self.__name__}.after()", "it needs a function with @workflow(dynamic=True)")
-        return Step(self.__wrapped__, self._given, self._fixed, self.homes, (*self.awaited, *futures))
+        return type(self)(self.__wrapped__, self._given, self._fixed, self.homes, (*self.awaited, *futures))
 
-    def with_options(self, **given: Unpack[options.StepOptions]) -> Step[Arguments, Result]:
+    def with_options(self, **given: Unpack[options.StepOptions]) -> Self:
         """Returns the step with other arguments of `@step`: `fit.with_options(name="fit_all", retries=5)(table)`."""
-        return Step(self.__wrapped__, {**self._given, **given}, self._fixed, self.homes, self.awaited)
+        return type(self)(self.__wrapped__, {**self._given, **given}, self._fixed, self.homes, self.awaited)
 
     def _bind(self, positional: tuple[object, ...], named: dict[str, object]) -> tuple[dict[str, object], dict[str, Any]]:
         """Returns the arguments of a call by name, and the options for `Function`."""
@@ -281,6 +290,9 @@ class Step(Generic[Arguments, Result]):
                 return inspect.signature(self.__wrapped__, follow_wrapped=False).bind(*positional, **named)
         except (TypeError, ValueError):
             pass
+        if next(iter(inspect.signature(self.__wrapped__).parameters), "") == "self":
+            remedy = "write a function with @step that takes the object, and calls its method"
+            raise _wrong_call(f"{self.__qualname__}()", f"a method cannot be a step; {remedy}") from None
         raise _wrong_call(f"{self.__name__}()", str(error)) from None
 
     def _names(self, positional: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
@@ -315,9 +327,11 @@ def _wrong_call(call: str, problem: str) -> MesonError:
 
 
 @overload
+def step(function: Callable[Arguments, Coroutine[Any, Any, Result]], /) -> AsyncStep[Arguments, Result]: ...
+@overload
 def step(function: Callable[Arguments, Result], /) -> Step[Arguments, Result]: ...
 @overload
-def step(**given: Unpack[options.StepOptions]) -> Callable[[Callable[Arguments, Result]], Step[Arguments, Result]]: ...
+def step(**given: Unpack[options.StepOptions]) -> Decorator: ...
 def step(function: Any = None, /, **given: Any) -> Any:
     """Makes a function a step of workflows.
 

@@ -68,7 +68,7 @@ class Callees:
         if found is None:
             raise MesonError(
                 f"{callee.__name__}() was not found when the run was submitted; define it at the top level of a file, "
-                "and write its name in the workflow function"
+                "write its name in the workflow function, and use functools.wraps in decorators above it"
             )
         return found
 

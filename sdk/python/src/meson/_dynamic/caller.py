@@ -2,27 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import os
 import re
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from concurrent.futures import CancelledError
+from contextvars import ContextVar
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from .. import MesonError
 from .._runtime import context
-from .._runtime.functions import completed
+from .._runtime.functions import completed, is_async, unwrapped
 from .._values.forms import OBJECT, is_file
 from .._values.uploads import Uploads
 from ..flow import Call
-from ..placeholders import user_line
+from ..placeholders import at_line, user_line
 from ..steps import RESULT, Step
+from . import sites, tasks
 from .annotations import converted
 from .fragments import AFTER, Fragment
 from .futures import Future, Outputs, Pending, Reference, futures_in, replace_futures
 from .inheritance import Inheritance
+from .state import State
 
 if TYPE_CHECKING:
     from ..workflows import Workflow
@@ -43,15 +48,49 @@ class Caller(ABC):
     folder: str
     # `None`: scripts do not get the files of earlier ones, as in a run from release 0.4.
     _inheritance: Inheritance | None = None
+    # Whether the run began on release 0.4, or below cluster version 5. Then a call starts at once, and `await` blocks.
+    has_old_rules = False
 
     def __init__(self, defaults: dict[str, Any], files: Uploads) -> None:
-        self._defaults, self._files = defaults, files
+        self._defaults, self._files = ContextVar("defaults", default=defaults), files
+        # The calls of async steps that no task has awaited yet. `None`: their task is cancelled.
+        self.unstarted: dict[Coroutine[Any, Any, Any], Callable[[], object] | None] = {}
+        # The loop of a notebook does not belong to the function.
+        self._outer_loop = asyncio._get_running_loop()
         self._thread = os.getpid(), threading.get_ident()
         self._calls: list[Pending] = []
 
     @abstractmethod
     def refuse(self, message: str) -> NoReturn:
         """Fails the run. The function cannot catch that."""
+
+    @property
+    def awaits_cancellation(self) -> bool:
+        return False
+
+    @abstractmethod
+    def warn(self, message: str) -> None:
+        """Reports a difference from plain Python."""
+
+    @abstractmethod
+    def cancel(self, call: Pending) -> None: ...
+
+    @abstractmethod
+    def as_completed(self, futures: list[Future[Any]], timeout: float | None) -> Iterator[Future[Any]]: ...
+
+    @abstractmethod
+    async def end_of(self, call: Pending) -> None:
+        """Waits for a call. A cancellation of the task cancels it."""
+
+    @abstractmethod
+    async def _before_start(self, site: sites.Site) -> None: ...
+
+    @abstractmethod
+    def _new_loop(self) -> asyncio.AbstractEventLoop: ...
+
+    def _complete(self, result: Any) -> Any:
+        """Runs the coroutine of an async function."""
+        return completed(result)
 
     @abstractmethod
     def _submit(self, fragment: Fragment, result: Call, pending: Pending) -> None:
@@ -71,10 +110,11 @@ class Caller(ABC):
     ) -> Any:
         """Calls the function, and waits for its calls. Returns its result as JSON; a graph needs it inexact."""
         thread, is_nested = self._thread[1], self._thread[1] in context.callers
-        context.callers[thread] = self
+        self._state = State(function, self.warn)
+        context.callers[thread], around = self, context.in_local_step.set(False)
         try:
             try:
-                result = completed(function(*positional, **converted(function, named)))
+                result = self._result(function, positional, converted(function, named))
                 self._files.is_exact = False
                 result = self._files.encode(
                     "result", dict(result) if type(result) is Outputs else result, "", exact=is_exact
@@ -86,15 +126,30 @@ class Caller(ABC):
                 raise
             self._wait_for_all()
         finally:
+            context.in_local_step.reset(around)
             context.callers[thread] = None
             if not is_nested:
                 del context.callers[thread]
         for call in self._calls:
-            if call.error is not None and not call.is_read:
+            if call.error is not None and not call.is_read and not isinstance(call.error, CancelledError):
                 raise MesonError(
                     f"{call.name}(){call.place} has failed with {type(call.error).__name__}: {call.error}; the "
                     "workflow has never read its future; to ignore a failure, call result() in a `try` block"
                 ) from call.error
+        return result
+
+    def _result(self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
+        if self.has_old_rules:
+            return completed(function(*positional, **named))
+        with tasks.loops_from(lambda: self._new_loop() if self._is_own_thread() and context.caller() is self else None):
+            try:
+                result = self._complete(function(*positional, **named))
+            finally:
+                left = [it for it in self.unstarted if inspect.getcoroutinestate(it) == inspect.CORO_CREATED]
+                for coroutine in left:
+                    coroutine.close()
+        for start in filter(None, map(self.unstarted.get, left)):
+            start()
         return result
 
     def _wait_for_all(self) -> None:
@@ -103,8 +158,17 @@ class Caller(ABC):
 
     def call(self, function: Any, positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
         """Runs the steps of a call, and returns their result."""
-        if isinstance(function, Step) and inspect.iscoroutinefunction(function.__wrapped__) and _has_event_loop():
+        has_loop = asyncio._get_running_loop() not in (None, self._outer_loop)
+        if has_loop and hasattr(function, "adds_steps") and sites.use_of(function) == "awaited":
             return _awaited(self.start(function, positional, named))
+        if isinstance(function, Step) and is_async(function):
+            is_coroutine = has_loop and inspect.iscoroutinefunction(function.__wrapped__)
+            if self.has_old_rules:
+                if is_coroutine:
+                    return _awaited(self.start(function, positional, named))
+            # Any other call returns the value, unless the source awaits it.
+            elif (use := sites.use_of(function)) == "awaited" or is_coroutine:
+                return self._call_later(function, positional, named, use == "dropped")
         future = self.start(function, positional, named, waits=True)
         if (
             function.__module__.startswith("meson.")
@@ -115,13 +179,64 @@ class Caller(ABC):
             return Reference(self, future._call, future._keys)
         return future.result()
 
+    def _call_later(
+        self, step: Step[Any, Any], positional: tuple[Any, ...], named: dict[str, Any], is_dropped: bool
+    ) -> Any:
+        """Returns a coroutine that makes the call."""
+        site, defaults = sites.current(), self._defaults.get()
+
+        def start(site: sites.Site, is_awaited: bool) -> Future[Any]:
+            with at_line(site.place):
+                fragment = Fragment(self._files, defaults, self.folder, site, False)
+                fragment.is_in_task = is_awaited
+                return self._start(fragment, step, positional, named)
+
+        def without_await() -> None:
+            self.warn(f"{step.__name__}(){site.place} is never awaited; it runs, unlike in Python; add `await`")
+            start(site, False)
+
+        async def call() -> Any:
+            self.unstarted.pop(coroutine, None)
+            await self._before_start(now := sites.later(site))
+            return await start(now, True)
+
+        if is_dropped:
+            return without_await()
+        call.__qualname__ = step.__qualname__
+        coroutine = call()
+        self.unstarted[coroutine] = without_await
+        return _items(coroutine) if inspect.isasyncgenfunction(unwrapped(step)[-1]) else coroutine
+
+    def _continues_alone(self, call: Pending) -> bool:
+        """Returns whether a call outlives its cancelled task."""
+        if not call.is_in_task:
+            # The run waits for all futures.
+            return getattr(asyncio.current_task(), "is_left", False)
+        is_abandoned = getattr(asyncio.current_task(), "is_abandoned", False)
+        if is_abandoned:
+            self.warn(
+                f"the task with {call.name}(){call.place} is never awaited; its step runs to the end, unlike in "
+                "Python; await the task, or cancel it"
+            )
+        return is_abandoned
+
     def call_inline(self, workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
         """Calls another dynamic workflow as a part of this one."""
-        around, self._defaults = self._defaults, {**self._defaults, **workflow.defaults}
+        defaults = {**self._defaults.get(), **workflow.defaults}
+
+        async def later() -> Any:
+            around = self._defaults.set(defaults)
+            try:
+                return await result
+            finally:
+                self._defaults.reset(around)
+
+        around = self._defaults.set(defaults)
         try:
-            return workflow.__wrapped__(*positional, **named)
+            result: Any = workflow.__wrapped__(*positional, **named)
         finally:
-            self._defaults = around
+            self._defaults.reset(around)
+        return later() if inspect.iscoroutine(result) and not self.has_old_rules else result
 
     def start_workflow(
         self, workflow: Workflow | str, params: dict[str, object], options: dict[str, Any]
@@ -144,20 +259,31 @@ class Caller(ABC):
         is_graph: bool = False,
         waits: bool = False,
     ) -> Future[Any]:
+        fragment = Fragment(self._files, self._defaults.get(), self.folder, sites.current(), self.has_old_rules)
+        return self._start(fragment, function, positional, named, is_graph, waits)
+
+    def _start(
+        self,
+        fragment: Fragment,
+        function: Any,
+        positional: tuple[Any, ...],
+        named: dict[str, Any],
+        is_graph: bool = False,
+        waits: bool = False,
+    ) -> Future[Any]:
         self._check_stack()
         if len(self._calls) >= MAX_CALLS:
             self.refuse(
                 f"cannot make the call{user_line()}: the run has reached the limit of {MAX_CALLS:,} calls; end its "
                 "loop or recursion, or use map()"
             )
-        fragment = Fragment(self._files, self._defaults, self.folder)
         try:
             returned = fragment.record(function, positional, named, is_graph)
         except MesonError as error:
             self.refuse(str(error))
         result, keys = fragment.result_of(returned) if fragment.calls else (None, ("result",))
         pending = Pending((fragment.calls[0].step if result else function).__name__, fragment.place)
-        pending.is_awaited = waits
+        pending.is_awaited, pending.is_in_task = waits, fragment.is_in_task
         future: Future[Any] = Future(self, pending, keys)
         if result is None:
             # A short list needs no step to be divided.
@@ -167,15 +293,17 @@ class Caller(ABC):
             argument._call.is_read = True
         if self._inheritance:
             self._inheritance.add(fragment, Future(self, pending, ()))
+        self._state.check(fragment.calls[0].step, fragment.place)
         self._submit(fragment, result, pending)
         self._calls.append(pending)
         return future
 
     def read(self, future: Future[Any]) -> Any:
         self._check_stack()
-        value = self._json(future)
+        self._wait(future._call)
         if self._inheritance:
             self._inheritance.see_end(future._call)
+        value = self._json(future)
         try:
             value = self._decode(value)
         except MesonError as error:
@@ -204,8 +332,11 @@ class Caller(ABC):
         values.pop(AFTER, None)
         return {name: _as_list(value) if name in fragment.lists else value for name, value in values.items()}
 
+    def _is_own_thread(self) -> bool:
+        return self._thread == (os.getpid(), threading.get_ident())
+
     def _check_stack(self) -> None:
-        if self._thread != (os.getpid(), threading.get_ident()):
+        if not self._is_own_thread():
             self.refuse(
                 f"cannot use a step from another thread or process{user_line()}: the order of the calls would be "
                 "random; use step.start() or step.map() in the workflow function, which run steps at the same time"
@@ -224,13 +355,9 @@ def _as_list(value: Any) -> Any:
     return tag["value"] if tag.get("type") in ("tuple", "set", "frozenset") else value
 
 
-def _has_event_loop() -> bool:
-    import asyncio
-
-    try:
-        return bool(asyncio.get_running_loop())
-    except RuntimeError:
-        return False
+async def _items(call: Coroutine[Any, Any, Any]) -> AsyncIterator[Any]:
+    for item in await call:
+        yield item
 
 
 async def _awaited(future: Future[Any]) -> Any:

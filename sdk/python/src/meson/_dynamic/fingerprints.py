@@ -17,13 +17,13 @@ def of_json(value: object) -> str:
     return hashlib.sha256(json.dumps(value).encode()).hexdigest()[:32]
 
 
-def of_arguments(value: object) -> list[str]:
+def of_arguments(value: object, has_old_rules: bool) -> list[str]:
     """Returns two digests of JSON: one without the pickles that may differ each time, and one with them.
 
     Both have the content of its files, and neither has the values of its futures.
     """
     stable = _stable(value)
-    return [of_json(_without_pickles(stable)), of_json(stable)]
+    return [of_json(_without_pickles(stable, has_old_rules)), of_json(stable)]
 
 
 def _stable(value: Any) -> Any:
@@ -44,13 +44,14 @@ def _content(path: str) -> str:
     return digest_of(path)
 
 
-def _without_pickles(value: Any) -> Any:
-    """Keeps only the class of a library's object whose pickle may differ each time, like that of a tensor."""
+def _without_pickles(value: Any, has_old_rules: bool) -> Any:
+    """Keeps only the class of a pickled object, because equal objects can have different pickles."""
     if isinstance(value, list):
-        return [_without_pickles(item) for item in value]
+        return [_without_pickles(item, has_old_rules) for item in value]
     if not isinstance(value, dict):
         return value
     tag = value.get(OBJECT, {})
-    if tag.get("type") == "pickle" and "versions" in tag and ("torch" in tag["versions"] or is_file(tag["value"])):
+    is_large = "versions" in tag and ("torch" in tag["versions"] or is_file(tag["value"]))
+    if tag.get("type") == "pickle" and (is_large or not has_old_rules):
         return {OBJECT: tag["class"]}
-    return {key: _without_pickles(item) for key, item in value.items()}
+    return {key: _without_pickles(item, has_old_rules) for key, item in value.items()}

@@ -12,11 +12,14 @@ from typing import Any
 
 from .. import MesonError, flow
 from .._graph.recording import Recorder
+from .._shipping.targets import decorators_above
 from .._values.uploads import Uploads
 from ..flow import Call, ForEach
-from ..placeholders import Placeholder, Source, Text, has_placeholder, source_of, user_line
-from ..steps import RESULT, Step
+from ..options import _DEFAULT_RESOURCES
+from ..placeholders import Placeholder, Source, Text, has_placeholder, source_of
+from ..steps import RESULT, WAITING_CPUS, Step
 from .futures import Future
+from .sites import Site
 
 # See `CALL` in crates/core/src/definition/callee.rs.
 ARGUMENTS = Source("call", "the arguments")
@@ -30,9 +33,11 @@ _LOOSE = (*_PROGRAMS, "meson._graph.batch_steps")
 class Fragment:
     """A call of `function`, which would add steps to a graph."""
 
-    def __init__(self, files: Uploads, defaults: dict[str, Any], folder: str) -> None:
+    def __init__(self, files: Uploads, defaults: dict[str, Any], folder: str, site: Site, has_old_rules: bool) -> None:
         self.files, self._defaults, self._folder = files, defaults, folder
-        self.place = user_line()
+        self.site, self.place, self._has_old_rules = site, site.place, has_old_rules
+        # Whether a task awaits the call. It then starts with the others of this round of the event loop.
+        self.is_in_task = False
         # As JSON, with futures.
         self.arguments: dict[str, Any] = {}
         # The names of the arguments that must be lists.
@@ -120,6 +125,10 @@ class Fragment:
             call.fields["kind"] = self._words("", call.fields["kind"])
         elif not call.is_program:
             call.options["raises"] = True
+            if not self._has_old_rules:
+                call.options.update({"inner": True} if decorators_above(call.step) else {})
+            elif call.fields["resources"] == {**_DEFAULT_RESOURCES, "cpus": WAITING_CPUS}:
+                call.fields["resources"] = _DEFAULT_RESOURCES
             # A search reads the score in the outputs of a trial.
             if "search" not in call.fields:
                 call.options["exact"] = True

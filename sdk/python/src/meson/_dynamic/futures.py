@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+import asyncio
+from collections.abc import Callable, Generator, Iterable, Iterator
+from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
-from .._values.forms import Unknown
+from .. import MesonError
 from ..placeholders import user_line
 
 if TYPE_CHECKING:
     from .caller import Caller
+
+    # A step takes a future for an argument of any type.
+    Unknown = Any
+else:
+    from .._values.forms import Unknown
 
 Result = TypeVar("Result")
 
@@ -28,11 +35,16 @@ class Pending:
 
     def __init__(self, name: str, place: str) -> None:
         self.name, self.place = name, place
-        # Its number in the order of the program, on a cluster.
-        self.position = 0
+        # Its number in the order of the program, on a cluster. -1: it needs no step.
+        self.position = -1
         self.has_ended = False
+        # Its rank among the ends, and its time in milliseconds.
+        self.end = (0, 0)
+        self._listeners: list[Callable[[], object]] = []
         # Whether the function waits for it at once.
         self.is_awaited = False
+        # Whether it belongs to a task, unlike the call of a future.
+        self.is_in_task = False
         # As JSON, with references to files.
         self.outputs: dict[str, Any] = {}
         # Only a coordinator knows whether a registered workflow returns a value.
@@ -41,8 +53,18 @@ class Pending:
         # Whether the function or another call has asked for the result.
         self.is_read = False
 
+    def when_ended(self, listener: Callable[[], object]) -> None:
+        self._listeners.append(listener)
+        if self.has_ended:
+            self.finish()
 
-class Future(Unknown, Generic[Result]):
+    def finish(self) -> None:
+        self.has_ended = True
+        while self._listeners:
+            self._listeners.pop()()
+
+
+class Future(Unknown, Generic[Result]):  # type: ignore[misc]
     """The result of `step.start(…)`. Read it with `result()`, or pass it to a step, which then waits for it.
 
     `future["model"]` and `future[0]` are futures for a part of the value.
@@ -63,10 +85,32 @@ class Future(Unknown, Generic[Result]):
     def __getitem__(self, key: object) -> Future[Any]:
         return Future(self._caller, self._call, (*self._keys, key))
 
-    def __await__(self) -> Generator[None, None, Result]:
-        # Other tasks can start their calls first.
-        yield
+    def cancel(self) -> None:
+        """Stops the call, unless it has ended. `result()` then raises `concurrent.futures.CancelledError`."""
+        self._caller.cancel(self._call)
+
+    def __await__(self) -> Generator[Any, None, Result]:
+        self._call.is_read |= not self._call.is_in_task
+        yield from self._caller.end_of(self._call).__await__()
+        if isinstance(self._call.error, CancelledError):
+            raise asyncio.CancelledError(str(self._call.error))
         return self.result()
+
+    def __getattr__(self, name: str) -> Any:
+        """Has the methods that `asyncio.wait` needs."""
+        if name not in ("add_done_callback", "remove_done_callback", "done", "cancelled", "exception"):
+            raise AttributeError(f"the future of a step has no attribute {name!r}; add .result()")
+        if asyncio._get_running_loop() is None:
+            raise AttributeError(f"the future of a step has {name}() only in an async function; use meson.as_completed")
+        if "_task" not in vars(self):
+            self._task = asyncio.ensure_future(self)
+        return getattr(self._task, name)
+
+    @property
+    def _condition(self) -> NoReturn:
+        self._caller.refuse(
+            f"cannot pass the future of {self._call.name}() to concurrent.futures; use meson.as_completed"
+        )
 
     def __repr__(self) -> str:
         return f"<future of {self._call.name}>"
@@ -77,7 +121,10 @@ class Future(Unknown, Generic[Result]):
     def __eq__(self, other: object) -> bool:
         return self is other if isinstance(other, Future) else self._refuse()
 
-    __hash__ = object.__hash__
+    def __hash__(self) -> int:
+        # A set of futures must have the same order in each replay.
+        return self._call.position
+
     __bool__: Callable[..., Any] = _refuse
     __iter__: Callable[..., Any] = _refuse
     __format__: Callable[..., Any] = _refuse
@@ -89,6 +136,12 @@ class Reference(Future[Any]):
 
     def __iter__(self) -> Iterator[Any]:
         yield from self.result()
+
+    def __getitem__(self, key: object) -> Any:
+        return self.result()[key]
+
+    def __bool__(self) -> bool:
+        return bool(self.result())
 
     def __fspath__(self) -> str:
         return str(self.result())
@@ -105,6 +158,18 @@ class Reference(Future[Any]):
         if name.startswith("_"):
             raise AttributeError(name)
         return getattr(self.result(), name)
+
+
+def as_completed(futures: Iterable[Future[Result]], timeout: float | None = None) -> Iterator[Future[Result]]:
+    """Returns the futures of a dynamic workflow in the order in which they end. A replay gets the same order.
+
+    Raises:
+        TimeoutError: Some have not ended within `timeout` seconds. They continue, unless you cancel them.
+    """
+    given = list(futures)
+    if not all(isinstance(it, Future) for it in given):
+        raise MesonError(f"cannot call as_completed(){user_line()}: it needs futures; get them from step.start()")
+    return given[0]._caller.as_completed([*dict.fromkeys(given)], timeout) if given else iter(())
 
 
 def futures_in(value: object) -> Iterator[Future[Any]]:

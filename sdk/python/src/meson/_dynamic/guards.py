@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import os
 import re
 import sys
 from collections.abc import Iterator
@@ -16,21 +17,24 @@ from ..placeholders import PACKAGE
 _GUARD = re.compile(r"^\s*(finally\b|(async\s+)?with\b|except\s*:)|\b(Cancelled|BaseException)\b", re.MULTILINE)
 
 
-def _frames(outermost: CodeType) -> Iterator[FrameType]:
-    """Returns the functions on the stack that `outermost` has called."""
+ASYNCIO = os.path.join(os.path.dirname(os.__file__), "asyncio", "")
+
+
+def _frames() -> Iterator[FrameType]:
+    """Returns the functions on the stack that `Caller.run` has called."""
     frame: FrameType | None = sys._getframe(1)
-    while frame and frame.f_code is not outermost:
+    while frame and (frame.f_globals.get("__name__"), frame.f_code.co_name) != ("meson._dynamic.caller", "run"):
         yield frame
         frame = frame.f_back
 
 
-def is_guarded(outermost: CodeType) -> bool:
-    return any(_has_guard(it.f_code) for it in _frames(outermost))
+def is_guarded() -> bool:
+    return any(it.f_code.co_filename.startswith(ASYNCIO) or _has_guard(it.f_code) for it in _frames())
 
 
-def is_cleaning_up(outermost: CodeType) -> bool:
+def is_cleaning_up() -> bool:
     """Returns whether a `finally` block or the end of a context manager is running."""
-    return any(_cleans_up(it.f_code, it.f_lineno) for it in _frames(outermost))
+    return any(_cleans_up(it.f_code, it.f_lineno) for it in _frames())
 
 
 @cache
@@ -44,6 +48,6 @@ def _cleans_up(code: CodeType, line: int) -> bool:
 @cache
 def _has_guard(code: CodeType) -> bool:
     try:
-        return not code.co_filename.startswith(PACKAGE) and bool(_GUARD.search(inspect.getsource(code)))
+        return not code.co_filename.startswith((PACKAGE, ASYNCIO)) and bool(_GUARD.search(inspect.getsource(code)))
     except OSError:
         return True

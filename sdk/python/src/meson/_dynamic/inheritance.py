@@ -6,9 +6,11 @@ Both follow from the program and not from timing, so a replay finds the same one
 from __future__ import annotations
 
 import warnings
+from concurrent.futures import CancelledError
 from typing import Any
 
 from .._graph.inheritance import CHOSEN, FILES, MAX_SCRIPTS, ORDER, REMEDY, Earlier, hands_on, order
+from .._runtime.failures import Cancelled
 from .fragments import Fragment
 from .futures import Future, Pending, futures_in
 
@@ -42,8 +44,17 @@ class Inheritance:
             self._behind[outputs._call] = before
 
     def see_end(self, call: Pending) -> None:
-        """Notes that the function has the result of a call."""
-        self._seen = _joined(self._seen, self._behind.get(call, self._seen))
+        """Notes that the function has the result or the exception of a call."""
+        behind = self._behind.get(call, self._seen)
+        if call.error is not None:
+            # A cancelled call may not have waited for its futures.
+            calls = (
+                {}
+                if isinstance(call.error, (CancelledError, Cancelled))
+                else {it: self._scripts[it][1]._call for it in behind}
+            )
+            behind = frozenset(number for number, it in calls.items() if it.has_ended and it.error is None)
+        self._seen = _joined(self._seen, behind)
 
 
 def _joined(a: frozenset[int], b: frozenset[int]) -> frozenset[int]:

@@ -9,6 +9,10 @@ from typing import Any
 # The numbers of a callee and of its iteration.
 CallId = tuple[int, int]
 Entry = dict[str, Any]
+# A fingerprint begins with this, unless its function has the rules of release 0.4.
+TIMED = "t"
+# See `Moment`.
+FIRED = -3
 
 
 class Journal:
@@ -22,8 +26,17 @@ class Journal:
         self.results: dict[CallId, Entry] = {}
         # The position after the last call before a cancellation. `None`: the run is not cancelled.
         self.cancelled_at: int | None = None
+        self.has_old_rules = False
+        # Whether a timer has ended before a retry.
+        self.had_timers = False
+        # Since the last retry: the moments, their number with the cancellations, and the cancelled positions.
+        self.moments: list[list[int]] = []
+        self.moments_before_cancel = self.turned = 0
+        self.withdrawn: set[int] = set()
+        self._killed: set[CallId] = set()
         self._iterations: Counter[int] = Counter()
-        self._succeeded: set[CallId] = set()
+        # With the rank and the time of their first end, so that a retry gets them in the same order.
+        self._succeeded: dict[CallId, tuple[int, int]] = {}
         # The calls before the last retry that the function can continue, and their ids by fingerprint.
         self._earlier: dict[CallId, Entry] = {}
         self._equal: dict[str, list[CallId]] = {}
@@ -32,7 +45,8 @@ class Journal:
         """Returns the call that the entry ends. `undone` has an item for each retry: see `Page` in calls.rs."""
         self.seen += 1
         if isinstance(entry, str):
-            self.cancelled_at = max(self.calls, default=-1) + 1
+            self.cancelled_at = max([*self.calls, *self.withdrawn], default=-1) + 1
+            self.moments_before_cancel = len(self.moments)
             return None
         ((kind, fields),) = entry.items()
         if kind == "defined":
@@ -41,16 +55,21 @@ class Journal:
         elif kind == "retried":
             self._retry(fields["from"], self._undone(undone))
         elif kind == "started":
-            callee, iteration = fields["id"] = tuple(fields["id"])
+            fields["id"] = self._taken(tuple(fields["id"]))
             self.calls[fields["position"]] = fields
-            self._iterations[callee] = max(self._iterations[callee], iteration + 1)
-            self._earlier.pop(fields["id"], None)
+            self.has_old_rules |= not fields["fingerprint"].startswith(TIMED)
+        elif kind == "turn":
+            self.moments += fields["moments"]
+            self.turned += len(fields["moments"]) + len(fields["cancelled"])
+            self.withdrawn.update(position for position, _ in fields["cancelled"])
+            self._killed.update(tuple(id) for _, id in fields["cancelled"] if id)
         else:
             id: CallId = tuple(fields["id"])
+            end = self.seen, fields.get("at", 0)
             if fields["has_succeeded"]:
-                self._succeeded.add(id)
+                end = self._succeeded.setdefault(id, end)
             if result is not None:
-                self.results[id] = result
+                self.results[id] = {**result, "end": end, "is_cancelled": id in self._killed}
                 return id
         return None
 
@@ -59,7 +78,12 @@ class Journal:
         equal = self._equal.get(fingerprint, [])
         while equal and equal[-1] not in self._earlier:
             equal.pop()
-        return equal[-1] if equal else (callee, self._iterations[callee])
+        return self._taken(equal[-1] if equal else (callee, self._iterations[callee]))
+
+    def _taken(self, id: CallId) -> CallId:
+        self._iterations[id[0]] = max(self._iterations[id[0]], id[1] + 1)
+        self._earlier.pop(id, None)
+        return id
 
     def _retry(self, step: str | None, undone: set[CallId]) -> None:
         """Selects the calls that keep their results or checkpoints."""
@@ -69,6 +93,8 @@ class Journal:
             del calls[next((at for at, it in enumerate(calls) if step in self.steps[it["id"][0]]), 0) :]
         self._earlier = {it["id"]: it for it in calls if it["id"] not in undone}
         self._equal, self.calls, self.results, self.cancelled_at = {}, {}, {}, None
+        self.had_timers |= any(it[3] <= FIRED for it in self.moments)
+        self.moments, self.turned, self.withdrawn, self._killed = [], 0, set(), set()
         for id, call in reversed(self._earlier.items()):
             self._equal.setdefault(call["fingerprint"], []).append(id)
 
@@ -76,4 +102,5 @@ class Journal:
         if named is not None:
             return {(callee, iteration) for callee, iteration in next(named)}
         # A coordinator of release 0.4 names none, so a cleanup may have undone any result.
-        return self._succeeded if any(it["is_in_handler"] or it["releases"] for it in self.calls.values()) else set()
+        has_cleanup = any(it["is_in_handler"] or it["releases"] for it in self.calls.values())
+        return set(self._succeeded if has_cleanup else ())

@@ -6,51 +6,59 @@ recorded result. Any other call is committed.
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import os
 import re
 import signal
 import sys
 import tempfile
-import time
 from collections import deque
+from collections.abc import Iterator
+from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from .. import MesonError, flow
 from .._graph import catalog
 from .._graph.recording import add_run
-from .._runtime import failures
+from .._runtime import exceptions
 from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout
 from .._values import container
 from .._values.uploads import Uploads
 from ..call import NOT_RETRIED
+from ..placeholders import user_line
 from ..steps import RESULT
 from ..values import writer
 from . import fingerprints, guards
 from .callees import Callees, Registered
 from .caller import MAX_CALLS, Caller
+from .exchange import Exchange, stop
 from .fragments import Fragment
-from .futures import Pending, futures_in
+from .futures import Future, Pending, futures_in
 from .inheritance import Inheritance
-from .journal import CallId, Journal
+from .journal import TIMED, CallId, Journal
 from .link import Link, leave
+from .loop import Loop
 from .origins import Origins
+from .sites import Site
+from .tasks import RunCancelled
+from .timeline import Expected, Timeline
 from .transfers import Transfers
 
 if TYPE_CHECKING:
     from ..workflows import Workflow
 
-# Seconds without news after which the function frees its resources: if its calls only wait for resources, if some of
-# them run, and if they have no task.
-_BLOCKED, _SLOWED, _IDLE = 2, 60, 30
 # Seconds after its last recorded call at which a cancelled function is interrupted.
 _INTERRUPT = 2
+_CANCELLED = "a user has cancelled the run"
+_OLD_RULES = "the run began below cluster version 5; start a new run after `mesonctl cluster upgrade`"
 _REMEDY = (
     "a workflow function must make the same calls each time, so move clocks, random numbers and the reading of "
-    "outside data into a step"
+    "outside data into a step, and sort sets of objects"
 )
 
 
@@ -65,6 +73,7 @@ class _Unsent:
     # The fields of `Call` in crates/core/src/run/journal.rs.
     fields: dict[str, Any]
     missing: int = 0
+    has_waited: bool = False
 
 
 class Remote(Caller):
@@ -77,7 +86,7 @@ class Remote(Caller):
         self._link, self._journal = Link(), Journal()
         self.transfers = Transfers(self._link, files)
         self._inheritance = Inheritance() if self._callees.inherits else None
-        self._position = 0
+        self.position = 0
         self._origins = Origins()
         self._keys: dict[object, str] = {}
         self._ids: dict[Pending, CallId] = {}
@@ -85,10 +94,15 @@ class Remote(Caller):
         # The calls that wait for a future, and those that can be committed now.
         self._waiting: dict[Pending, list[_Unsent]] = {}
         self._ready: deque[_Unsent] = deque()
-        self._is_cancelled = False
-        # What it costs to run the function again up to here.
-        self._busy_since, self._waited = time.monotonic(), 0.0
-        self._exchange(None)
+        # The calls of tasks that wait for room in the window.
+        self._held: deque[_Unsent] = deque()
+        self.is_cancelled = False
+        self._warnings: set[str] = set()
+        self._exchange = Exchange(self._link, self._journal, self._receive)
+        self._exchange.ask()
+        self.has_old_rules = self._journal.has_old_rules or not self._exchange.read_at
+        self._timeline = Timeline(self, self._journal)
+        self._interrupt_if_cancelled()
         if self._journal.calls:
             print(
                 f"meson: the function runs again; its {len(self._journal.calls)} earlier call(s) do not",
@@ -101,6 +115,16 @@ class Remote(Caller):
             raise MesonError(message)
         leave(NOT_RETRIED)
 
+    def refuse_other_path(self, difference: str) -> NoReturn:
+        self.refuse(f"the function ran again, and {difference}; {_REMEDY}")
+
+    def warn(self, message: str) -> None:
+        if message not in self._warnings:
+            self._warnings.add(message)
+            print(f"meson: warning: {message}", file=sys.stderr)
+            if self._exchange.read_at:
+                self._exchange.ask({"warn": message})
+
     def _add_workflow(self, workflow: Workflow | str, params: dict[str, object], options: dict[str, Any]) -> Any:
         if isinstance(workflow, str):
             return add_run(
@@ -112,41 +136,41 @@ class Remote(Caller):
         return add_run(flow.Recorded(workflow, [], flow.Block(), None), inputs, compiled.get("outputs", []), options)
 
     def _submit(self, fragment: Fragment, result: flow.Call, pending: Pending) -> None:
-        is_in_handler = sys.exc_info()[1] is not None
-        may_release = is_in_handler or guards.is_cleaning_up(Caller.run.__code__)
-        if self._is_cancelled and not is_in_handler:
-            self.stop()
-        if self._journal.cancelled_at == self._position and not self._is_cancelled:
-            self._cancel()
+        _, is_in_handler, may_release = fragment.site
+        if not self._calls:
+            self._warn_about_races()
+        if self.is_cancelled and not is_in_handler:
+            stop()
+        if self.awaits_cancellation and self._journal.cancelled_at == self.position:
+            self.raise_cancellation()
         try:
             key = self._key(fragment)
             self.transfers.refuse_own_paths(fragment.arguments)
             fields = {
-                "position": self._position,
-                "fingerprint": fingerprints.of_arguments(fragment.arguments),
+                "position": self.position,
+                "fingerprint": fingerprints.of_arguments(fragment.arguments, self.has_old_rules),
                 "place": fragment.place,
                 "is_in_handler": is_in_handler,
                 "releases": self._sources(fragment) if may_release else [],
-                "is_guarded": guards.is_guarded(Caller.run.__code__),
+                "is_guarded": guards.is_guarded(),
             }
             # The function may change or delete the files before the call starts.
-            if self._position not in self._journal.calls:
+            if self.position not in self._journal.calls:
                 fragment.arguments = {name: self.transfers.store(name, it) for name, it in fragment.arguments.items()}
             self._files.clear()
         except MesonError as error:
             self.refuse(f"cannot call {pending.name}(){pending.place}: {error}")
-        pending.position = self._position
-        self._position += 1
+        pending.position = self.position
+        self.position += 1
         unsent = _Unsent(fragment, result, pending, key, fields)
         for earlier in {it._call for it in futures_in(fragment.arguments) if not it._call.has_ended}:
             self._waiting.setdefault(earlier, []).append(unsent)
             unsent.missing += 1
         if not unsent.missing:
-            self._ready.append(unsent)
+            is_new = fragment.is_in_task and pending.position not in self._journal.calls
+            (self._held if is_new else self._ready).append(unsent)
         self._send_ready()
-        if self._journal.cancelled_at == self._position and not self._is_cancelled:
-            signal.signal(signal.SIGALRM, lambda *_: self._cancel())
-            signal.alarm(_INTERRUPT)
+        self._interrupt_if_cancelled()
 
     def _sources(self, fragment: Fragment) -> list[CallId]:
         """Returns the calls that may have made the arguments of a call. Only the earliest one matters."""
@@ -163,13 +187,19 @@ class Remote(Caller):
             self._keys[shape] = fingerprints.of_json(nodes)
         return self._keys[shape]
 
+    def _can_send(self) -> bool:
+        return bool(self._ready or (self._held and len(self._active) < self._exchange.window))
+
     def _send_ready(self) -> None:
-        while self._ready:
-            call = self._ready.popleft()
+        while self._can_send():
+            call = (self._ready or self._held).popleft()
+            if call.pending.position in self._journal.withdrawn and call.pending.position not in self._journal.calls:
+                continue
             try:
                 arguments = self._arguments(call.fragment)
             except Exception as error:
                 call.pending.error = error
+                call.pending.end = max(it._call.end for it in futures_in(call.fragment.arguments))
                 self._end(call.pending)
                 continue
             try:
@@ -182,19 +212,20 @@ class Remote(Caller):
         earlier = [it._call.outputs for it in futures_in(call.fragment.arguments)]
         # A replay compares the first half. A retry compares all, because it may pass other objects.
         halves = [fingerprints.of_json([call.key, it, earlier]) for it in call.fields["fingerprint"]]
+        halves[0] = ("" if self.has_old_rules else TIMED) + halves[0]
         recorded = journal.calls.get(call.fields["position"])
         if recorded and not recorded["fingerprint"].startswith(halves[0]):
             change = (
                 "with other arguments" if recorded["place"] in pending.place else f"instead of that{recorded['place']}"
             )
-            self.refuse(f"the function ran again, and made the call{pending.place} {change}; {_REMEDY}")
+            self.refuse_other_path(f"made the call{pending.place} {change}")
         if recorded is None and journal.cancelled_at is not None and call.fields["position"] < MAX_CALLS:
             return
         if recorded is None:
             if call.key not in journal.callees:
                 nodes = self._callees.nodes(call.fragment, {name for steps in journal.steps for name in steps})
                 callee = {"key": call.key, "nodes": nodes, "result": call.result.name}
-                self._commit({"define": {"number": len(journal.steps), "callee": callee}})
+                self._exchange.commit({"define": {"number": len(journal.steps), "callee": callee}})
             fingerprint = "".join(halves)
             recorded = {
                 **call.fields,
@@ -202,102 +233,186 @@ class Remote(Caller):
                 "id": journal.id_for(journal.callees[call.key], fingerprint),
             }
             arguments = {name: self.transfers.store(name, value) for name, value in arguments.items()}
-            start = {"number": len(journal.calls), "call": recorded, "arguments": arguments}
-            # The answer then has the result of a short call.
-            self._commit({"start": start}, 0.5 if pending.is_awaited and not self._ready else 0)
+            self._exchange.starts.append({"call": recorded, "arguments": arguments})
         id = self._ids[pending] = recorded["id"]
         self._active[id] = pending
+        if self._exchange.starts and (call.has_waited or not call.fragment.is_in_task):
+            # The answer then has the result of a short call.
+            self.save(0.5 if pending.is_awaited and not self._ready else 0)
         self._receive(id)
 
-    def _commit(self, request: dict[str, Any], wait: float = 0) -> None:
-        before = len(self._journal.calls) + len(self._journal.steps)
-        self._exchange(request, wait)
-        if len(self._journal.calls) + len(self._journal.steps) == before:
-            # The run is being cancelled, and will kill this attempt.
-            leave(1)
+    def save(self, wait: float = 0) -> None:
+        self._exchange.flush(self._timeline.unsaved(), wait)
 
-    def _exchange(self, request: dict[str, Any] | None, wait: float = 0) -> dict[str, int] | None:
-        """Sends a request, and reads the journal to its end. Without news, returns the tasks by state."""
-        while True:
-            started = time.monotonic()
-            page = self._link.ask(
-                "exchange", {"request": request, "seen": self._journal.seen, "wait_ms": int(wait * 1000)}
+    def _flush(self) -> None:
+        try:
+            self._send_ready()
+            while self._exchange.starts or self._exchange.cancelled:
+                self.save()
+                self._send_ready()
+        except MesonError as error:
+            self.refuse(f"cannot make the calls of the function: {error}")
+
+    def now(self) -> int:
+        return self._exchange.now()
+
+    def read_until(self, time: int) -> None:
+        if self._active and self._exchange.read_at < time:
+            self._exchange.ask()
+
+    def wait_for_news(self, timer: int | None, call: Pending | None = None) -> None:
+        if not self._can_send() and self._exchange.wait(len(self._active), timer):
+            active = len(self._active)
+            self.save()
+            if len(self._active) == active:
+                until = self._ids[call] if call and not self._waiting and not self._held else None
+                self._exchange.ask({"suspend": {"seen": self._journal.seen, "until": until, "timer": timer}})
+        self._flush()
+
+    def _warn_about_races(self) -> None:
+        for place in self._state.races[:1] if self._exchange.is_continued or self._journal.had_timers else ():
+            self.warn(
+                f"results from an earlier execution arrive at once, so the race{place} may end otherwise than in a "
+                "new run; if its winner matters, start a new run"
             )
-            self._waited += time.monotonic() - started if wait or request else 0
-            if page["is_suspended"]:
-                print("meson: the function frees its resources until its call has ended", file=sys.stderr)
-                self.stop()
-            undone = None if page.get("undone") is None else iter(page["undone"])
-            for entry, result in page["entries"]:
-                if ended := self._journal.add(entry, result, undone):
-                    self._receive(ended)
-            if self._journal.seen >= page["total"]:
-                activity: dict[str, int] | None = page["activity"]
-                return activity
-            request, wait = None, 0
+
+    def _new_loop(self) -> Loop:
+        return Loop(self, self._timeline, self._flush)
+
+    async def _before_start(self, site: Site) -> None:
+        if self.awaits_cancellation and self._journal.cancelled_at == self.position:
+            # The loop cancels the function when it is idle.
+            await asyncio.Future()
+        if self.is_cancelled and not site.is_in_handler:
+            raise RunCancelled(_CANCELLED)
+
+    async def end_of(self, call: Pending) -> None:
+        loop = asyncio.get_running_loop()
+        if not isinstance(loop, Loop):
+            cause = _OLD_RULES if self.has_old_rules else "its event loop is not that of asyncio.run(); use that"
+            self.warn(f"each `await` of a step blocks all tasks and timeouts of the function, because {cause}")
+            # Other tasks can start their calls first.
+            return await asyncio.sleep(0)
+        try:
+            if call.position >= 0:
+                await loop.end_of(call)
+        except asyncio.CancelledError:
+            if not isinstance(call.error, Cancelled):
+                if not self.is_cancelled and not self._continues_alone(call):
+                    self._withdraw(call)
+                    await loop.end_of(call)
+                raise
+        if isinstance(call.error, Cancelled):
+            raise RunCancelled(_CANCELLED)
+
+    def cancel(self, call: Pending) -> None:
+        self._check_timed("cancel()")
+        self._withdraw(call)
+        self._flush()
+
+    def _withdraw(self, call: Pending) -> None:
+        call.is_read = True
+        if call.has_ended:
+            return
+        if call.position not in self._journal.withdrawn and not self.awaits_cancellation:
+            self._journal.withdrawn.add(call.position)
+            self._exchange.cancelled.append((call.position, self._ids.get(call)))
+        if call not in self._ids:
+            call.error = _cancelled(call)
+            self._end(call)
+
+    def as_completed(self, futures: list[Future[Any]], timeout: float | None) -> Iterator[Future[Any]]:
+        self._check_timed("as_completed()")
+        expected = Expected()
+        ended: deque[Future[Any] | None] = deque(it for it in futures if it._call.position < 0)
+        for future in futures:
+            if future._call.position >= 0:
+                expected.add_call(future._call, partial(ended.append, future))
+        if timeout is not None:
+            end = self._timeline.clock() + int(min(timeout, 1e10) * 1000)
+            self._timeline.set_timer(expected, end, user_line().line, partial(ended.append, None))
+        for left in range(len(futures), 0, -1):
+            while not ended:
+                self._flush()
+                self._timeline.wait(expected)
+            if (first := ended.popleft()) is None:
+                raise TimeoutError(f"{left} of {len(futures)} calls have not ended")
+            yield first
+
+    def _check_timed(self, name: str) -> None:
+        self._check_stack()
+        if self.has_old_rules:
+            self.refuse(f"cannot call {name}{user_line()}: {_OLD_RULES}")
 
     def _receive(self, id: CallId) -> None:
         """Ends a call if the function has made it, and the journal has its result."""
         if id in self._active and id in self._journal.results:
             pending, result = self._active.pop(id), self._journal.results.pop(id)
-            pending.outputs = result.get("outputs", {})
-            pending.error = _exception(result["failure"]) if "failure" in result else None
+            pending.outputs, pending.end = result.get("outputs", {}), result["end"]
+            if "failure" in result:
+                pending.error = _cancelled(pending) if result["is_cancelled"] else _exception(result["failure"])
             self._origins.add(pending)
             self._end(pending)
 
     def _end(self, pending: Pending) -> None:
-        pending.has_ended = True
+        pending.finish()
         for call in self._waiting.pop(pending, ()):
-            call.missing -= 1
+            call.missing, call.has_waited = call.missing - 1, True
             if not call.missing:
                 self._ready.append(call)
 
     def _wait(self, pending: Pending) -> None:
-        if not pending.has_ended and self._journal.cancelled_at is not None and not self._is_cancelled:
-            self._cancel()
-        since = time.monotonic()
+        if not pending.has_ended:
+            if self.awaits_cancellation:
+                self.raise_cancellation()
+            self._flush()
         while not pending.has_ended:
-            tasks = self._exchange(None, 1 if time.monotonic() - since < 5 else 5)
-            if tasks is None:
-                since = time.monotonic()
-            elif tasks["queued"] or not tasks["running"]:
-                patience = _SLOWED if tasks["running"] else _BLOCKED if tasks["queued"] else _IDLE
-                if time.monotonic() - since >= patience + 2 * (time.monotonic() - self._busy_since - self._waited):
-                    until = None if self._waiting else self._ids[pending]
-                    self._exchange({"suspend": {"seen": self._journal.seen, "until": until}})
-            self._send_ready()
+            self.wait_for_news(None, pending)
 
-    def _cancel(self) -> NoReturn:
+    @property
+    def awaits_cancellation(self) -> bool:
+        return self._journal.cancelled_at is not None and not self.is_cancelled
+
+    def _interrupt_if_cancelled(self) -> None:
+        if self.awaits_cancellation and self._journal.cancelled_at == self.position:
+            signal.signal(signal.SIGALRM, lambda *_: self.raise_cancellation())
+            # A replay of the moments takes time too.
+            signal.alarm(_INTERRUPT + len(self._journal.moments) // 5_000)
+
+    def raise_cancellation(self) -> NoReturn:
         """Raises `Cancelled` in the function. Its later calls have positions of their own."""
         signal.alarm(0)
-        self._is_cancelled, self._position = True, MAX_CALLS
+        self.is_cancelled, self.position = True, MAX_CALLS
         self._waiting.clear()
-        error = Cancelled("a user has cancelled the run")
+        self._held.clear()
+        self._timeline.skip_to_cleanup()
+        error = Cancelled(_CANCELLED)
         for call in self._calls:
             if not call.has_ended:
-                call.has_ended, call.error = True, error
+                call.error = error
+                self._active.pop(self._ids.get(call, (-1, -1)), None)
+                call.finish()
         raise error
 
     def _wait_for_all(self) -> None:
-        if missed := [it for at, it in self._journal.calls.items() if self._position <= at < MAX_CALLS]:
+        if missed := [it for at, it in self._journal.calls.items() if self.position <= at < MAX_CALLS]:
             error = sys.exc_info()[1]
             end = "returned" if error is None else f"raised {error!r}"
-            self.refuse(f"the function ran again, and {end} before the call{missed[0]['place']}; {_REMEDY}")
+            self.refuse_other_path(f"{end} before the call{missed[0]['place']}")
         super()._wait_for_all()
 
     def _decode(self, value: Any) -> Any:
         return self.transfers.read(value)
 
-    def stop(self) -> NoReturn:
-        """Ends an attempt that has no result. The run knows why."""
-        writer.append(RESULT, None, 0, 0)
-        leave(0)
+
+def _cancelled(call: Pending) -> Exception:
+    return CancelledError(f"the function has cancelled {call.name}(){call.place}")
 
 
 def _exception(failure: dict[str, Any]) -> Exception:
     cause, (step, iteration) = failure["cause"], failure["step"] or ("", "")
     message = f"step {step} ({iteration}) failed: {failure['message']}" if step else failure["message"]
-    raised = failures.read(cause["exception"]) if isinstance(cause, dict) else None
+    raised = exceptions.read(cause["exception"]) if isinstance(cause, dict) else None
     if raised is None:
         error = {"timeout": StepTimeout, "out_of_memory": StepOutOfMemory}.get(str(cause), StepFailed)(message)
         if "exit_code" in failure:
@@ -306,7 +421,10 @@ def _exception(failure: dict[str, Any]) -> Exception:
         elif status := re.match(r"exit status (\d+)", failure["message"]):
             error.exit_code = int(status[1])
         return error
-    raised.__cause__ = StepFailed(message)
+    first: BaseException = raised
+    while first.__cause__:
+        first = first.__cause__
+    first.__cause__ = StepFailed(message)
     return raised
 
 
@@ -319,8 +437,10 @@ def run(workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) 
     remote = Remote(workflow)
     try:
         result = remote.run(workflow.__wrapped__, positional, named, catalog.FOR_GRAPH not in os.environ)
-    except Cancelled:
+    except (Cancelled, asyncio.CancelledError) as error:
         remote._wait_for_all()
-        remote.stop()
+        if remote.is_cancelled or isinstance(error, Cancelled):
+            stop()
+        raise MesonError("the function has awaited a cancelled task; catch asyncio.CancelledError there") from error
     writer.append(RESULT, remote.transfers.store(RESULT, result, is_output=True), 0, 0)
     sys.exit(0)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from .. import flow, pickles
 from .._runtime.functions import Function, unwrapped
+from .._runtime.warning import announced, warn_user
 from .._shipping import targets
 from .._shipping.mentions import Mentions
 from .._shipping.project import UNCACHED
@@ -26,6 +27,7 @@ from ..options import IN_IMAGE, missing_defaults
 from ..placeholders import Placeholder
 from ..steps import Step
 from . import parameters
+from .checks.shared_state import Sides
 
 if TYPE_CHECKING:
     from ..workflows import Workflow
@@ -83,6 +85,9 @@ def add_callees(recorded: Recorded, uploads: Uploads, add_workflow: Callable[...
         if workflow.is_dynamic and function:
             flow.recording().is_dynamic = True
             mentions = Mentions(workflow.__wrapped__)
+            for warning in Sides(workflow.__wrapped__).warnings():
+                announced.add(warning)
+                warn_user(warning)
             for step in filter(key_of, mentions.steps):
                 defaults = missing_defaults(workflow.defaults, step._given)
                 first = "value" if step.cached or defaults.get("cache") else UNCACHED

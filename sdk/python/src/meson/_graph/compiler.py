@@ -29,7 +29,7 @@ from ..client import Client
 from ..flow import Call, Recorded
 from ..options import IN_IMAGE, names_packages
 from ..pickles import NOTEBOOK, main_name
-from . import catalog, limits, parameters
+from . import catalog, declarations, limits, parameters
 from .checks.clocks import is_deploying
 from .recording import add_workflow, record
 from .templates import ProjectFile
@@ -147,6 +147,8 @@ def compile(
         parameters.expect(workflow, declared, texts)
     params = parameters.shortened(declared, values, uploads)
     recorded = record(workflow, declared, uploads)
+    strings = [name for name, it in {**values, **(texts or {})}.items() if isinstance(it, str)]
+    declarations.add(recorded, uploads, None if is_deploying() and texts is None else strings)
     catalog.add_callees(recorded, uploads, add_workflow)
     compiler = Compiler(recorded, uploads)
     definition = compiler.definition(recorded)

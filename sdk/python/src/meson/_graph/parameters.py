@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import datetime
+import enum
 import inspect
 import json
 import math
+from contextlib import suppress
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Any, Union, get_args, get_origin, get_type_hints
 
 from .. import MesonError
+from .._runtime.warning import warn_user
 from .._values.long import depth, to_text
 from .._values.uploads import Uploads
 from ..flow import Parameter
 from ..placeholders import Source, user_line
+from . import forms
 
 if TYPE_CHECKING:
     from ..workflows import Workflow
@@ -20,7 +25,8 @@ if TYPE_CHECKING:
 Parameters = list[tuple[Parameter, dict[str, Any]]]
 
 _TYPES = {str: "string", int: "int", float: "float", bool: "bool", list: "list"}
-# See `MAX_BYTES` in crates/core/src/params.rs.
+LITERALS = (int, float, bool, list, tuple, set, dict)
+# See `MAX_BYTES` in crates/core/src/params/mod.rs.
 _MAX_BYTES = 250 << 10
 _MAX_DEPTH = 100
 
@@ -76,7 +82,10 @@ def expect(workflow: Workflow, parameters: Parameters, texts: dict[str, str] | N
             kind = _type(_without_none(hints.get(parameter.name)))[0] if parameter.is_null else parameter.kind
             value = converted(kind, text, fields.get("default"))
             parameter.values, parameter.is_given = [text], True
-            if holds(kind, value):
+            if kind == "any" and forms.of(hints.get(parameter.name, Any), str) not in ("any", "string"):
+                # `declarations` decides later whether it is converted.
+                parameter.values = []
+            elif holds(kind, value):
                 parameter.values = [value]
                 parameter.kind = fields["type"] = kind
 
@@ -113,8 +122,11 @@ def hints_of(function: Any) -> dict[str, Any]:
             try:
                 hints.update(get_type_hints(SimpleNamespace(__annotations__={name: hint}), names, include_extras=True))
             except TypeError:
-                # Python 3.9 cannot evaluate `int | None`.
                 hints[name] = Any
+                # Python 3.9 cannot evaluate `int | None`.
+                with suppress(TypeError, SyntaxError):
+                    options = dict(enumerate(str(hint).split(" | ")))
+                    hints[name] = Union[tuple(get_type_hints(SimpleNamespace(__annotations__=options), names).values())]
         return hints
 
 
@@ -124,6 +136,22 @@ def _type(hint: Any) -> tuple[str, str]:
     if hasattr(hint, "__metadata__"):
         hint = get_args(hint)[0]
     return _TYPES.get(get_origin(hint) or hint, "any"), (texts or [""])[0]
+
+
+def kind_of(hint: Any) -> str:
+    return _type(hint)[0]
+
+
+def classes_of(hint: Any) -> list[Any]:
+    """Returns the classes that an annotation allows, without None."""
+    kinds = [get_origin(it) or it for it in forms.options_of(hint) if it is not type(None)]
+    return [it if isinstance(it, type) else object for it in kinds]
+
+
+def is_parsed_on_agent(hint: Any) -> bool:
+    """Returns whether `_dynamic.annotations` converts a string that is left."""
+    kinds = classes_of(hint)
+    return bool(kinds) and all(it in LITERALS or issubclass(it, (enum.Enum, datetime.date)) for it in kinds)
 
 
 def holds(kind: str, value: object) -> bool:
@@ -179,5 +207,19 @@ def bound(workflow: str, parameters: Parameters, given: dict[str, Any]) -> dict[
                 f"the parameter {name!r} of workflow {workflow} is missing; write {workflow}.local({name}=...)"
             )
         default = fields.get("default")
-        values[parameter] = converted(parameter.kind, given[name], default) if name in given else default
+        values[parameter] = _bound(parameter, fields, given[name]) if name in given else default
     return values
+
+
+def _bound(parameter: Parameter, fields: dict[str, Any], given: Any) -> Any:
+    declared = fields.get("declared")
+    if declared and isinstance(given, str):
+        with suppress(ValueError):
+            return forms.read(declared["form"], given)
+    value = converted(parameter.kind, given, fields.get("default"))
+    if declared and value != fields.get("default") and forms.has_stray_text(declared["form"], value):
+        warn_user(
+            f'the parameter "{parameter.name}" stays {to_text(value)[:60]}, and is not converted to '
+            f"{declared['name']}; correct the value or the annotation"
+        )
+    return value

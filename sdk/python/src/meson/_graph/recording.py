@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from .. import MesonError, flow
 from .._runtime.functions import unwrapped
+from .._runtime.warning import warn_user
+from .._shipping.targets import decorators_above
 from .._values.uploads import Uploads
 from ..flow import Recorded
 from ..placeholders import DYNAMIC, PACKAGE, Placeholder, at_line, refusal, user_line
@@ -77,6 +79,12 @@ def _complete(recorder: Recorder, value: object) -> flow.Call | None:
         check()
     if recorder.watch:
         arguments.check(root)
+        for call in flow.calls(root):
+            if not call.is_program and decorators_above(call.step):
+                warn_user(
+                    f"the decorator above @step of {call.step.__name__}() runs twice: for the call{call.place}, and "
+                    "again in the step; put @step on top"
+                )
     return result
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from .. import MesonError, flow
 from .._runtime.context import caller
+from .._runtime.warning import warn_user
 from .._shipping.worktree import Worktree
 from ..options import missing_defaults, word
 from ..placeholders import Computed, Placeholder, Text, text, user_line
@@ -20,6 +21,7 @@ from .templates import ProjectFile, literal
 
 # The arguments of `search`, with their defaults.
 SEARCH: dict[str, Any] = dict(Step.search.__kwdefaults__ or {})
+_COMPARE_TIMES = ("make", "snakemake", "ninja")
 # Writes a value of the run as Python writes a constant.
 _AS_PYTHON = '{0} == true ? "True" : {0} == false ? "False" : {0} == null ? "None" : {0}'
 
@@ -75,11 +77,22 @@ class Script:
         options = {**self._options, **defaults, "files": [*self.files(), *defaults.get("files", ())]}
         argv = [it if isinstance(it, ProjectFile) else _argument("args", it) for it in self._argv]
         argv += [_flag(form, name, value) for name, value in flags.items() for form in self._format.split()]
+        if type(self._argv[0]) is str and self._argv[0] in _COMPARE_TIMES and not options.get(workdir.IN_PLACE):
+            warn_user(
+                f"{self._argv[0]} compares the times of files, which the copy of the project does not keep, so it may "
+                "skip work; use --in-place, or add its targets to .gitignore"
+            )
         inherits = options.pop("inherit", True)
         call = add_step("script", {"command": {"argv": argv}}, options, self.__name__)
         if inherits:
             call.fields[inheritance.CHOSEN] = workdir.chosen(options)
         return Placeholder(call)
+
+    def start(self, /, **flags: object) -> Any:
+        """Starts the program in a dynamic workflow, and returns a future."""
+        if running := caller():
+            return running.start(self, (), {**self._fixed, **flags})
+        raise MesonError(f"cannot call start(){user_line()}: it needs a function with @workflow(dynamic=True)")
 
     def files(self) -> list[str]:
         """Returns the `files` of its steps: the project, and those that the user has added."""

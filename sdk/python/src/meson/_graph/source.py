@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from itertools import groupby
 from types import CodeType, FrameType
+from typing import Any
 
 from .._shipping import syntax
 
@@ -69,6 +70,14 @@ def function(code: CodeType) -> ast.FunctionDef | None:
     nodes = lines(code).get(code.co_firstlineno, [])
     found = [it for node in nodes for it in (node, parent(node)) if isinstance(it, ast.FunctionDef)]
     return next((it for it in found if it.name == code.co_name), None)
+
+
+def nodes_of(function: Any) -> list[ast.AST]:
+    """Returns all nodes in the body of a function, also of an async one."""
+    code = function.__code__
+    nodes = [it for node in lines(code).get(code.co_firstlineno, []) for it in (node, parent(node))]
+    body = next((getattr(it, "body", []) for it in nodes if getattr(it, "name", "") == code.co_name), [])
+    return [node for statement in body for node in ast.walk(statement)]
 
 
 def block(frame: FrameType) -> ast.With | None:

@@ -35,20 +35,26 @@ class Attempts(training.Attempt):
     def run(self, call: Call, attempt: Callable[[], dict[str, Any]]) -> dict[str, Any]:
         """Returns the outputs of the first attempt that succeeds, or raises the exception of the last one."""
         while True:
-            self._number += 1
-            self._has_retries = self._failures < call.fields["retries"]
-            earlier, self.values = self.values, []
-            try:
+            with self.retried(call):
                 return attempt()
-            except Exception as error:
-                if not self._has_retries or _ends_step(error, call):
-                    raise
-                reason = f"{type(error).__name__}: {error}"
-                print(f"retrying step {call.name} after attempt {self._number}: {reason}", file=sys.stderr)
-            finally:
-                self.values = continued(earlier, self.values)
+
+    @contextmanager
+    def retried(self, call: Call) -> Iterator[None]:
+        """Runs the block as an attempt, and hides its exception if another attempt must follow."""
+        self._number += 1
+        self._has_retries = self._failures < call.fields["retries"]
+        earlier, self.values = self.values, []
+        try:
+            yield
+        except Exception as error:
+            if not self._has_retries or _ends_step(error, call):
+                raise
+            reason = f"{type(error).__name__}: {error}"
+            print(f"retrying step {call.name} after attempt {self._number}: {reason}", file=sys.stderr)
             self._failures += 1
             self.roll_back()
+        finally:
+            self.values = continued(earlier, self.values)
 
     @contextmanager
     def as_step(self, call: Call, env: dict[str, str]) -> Iterator[None]:

@@ -5,13 +5,12 @@ from __future__ import annotations
 import json
 import os
 import re
-import sys
-import warnings
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from .._graph.parameters import holds
 from .._runtime.functions import unwrapped
+from .._runtime.warning import warn_user
 from ..bundle import SAME_PACKAGES
 from ..flow import Call, Parallel, Parameter, calls, parts_in
 from ..options import IN_IMAGE
@@ -20,16 +19,7 @@ from .cel_functions import is_float
 if TYPE_CHECKING:
     from ..flow import Part
 
-_PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
 _OF_AGENTS = re.compile(r"MESON_(ITERATION|TASK|SANDBOX|PORTS|CHECKPOINT|(PARAM|ITEM|INPUT|ARTIFACT)_\w+)")
-
-
-def warn(message: str) -> None:
-    """Warns at the line of the user that has called `local()`."""
-    frame, level = sys._getframe(), 1
-    while frame.f_back and frame.f_code.co_filename.startswith(_PACKAGE):
-        frame, level = frame.f_back, level + 1
-    warnings.warn(message, stacklevel=level)
 
 
 class Differences:
@@ -46,7 +36,7 @@ class Differences:
                 steps.setdefault(message, []).append(call)
         for message, (first, *others) in steps.items():
             more = f" (and {len(others)} more)" if others else ""
-            warn("local() " + message.replace("{step}", f"step {first.name}{first.place}{more}"))
+            warn_user("local() " + message.replace("{step}", f"step {first.name}{first.place}{more}"))
 
 
 def _of_flow(flow: Part) -> Iterator[tuple[str, Call]]:
@@ -83,7 +73,7 @@ def check_parameter(parameter: Parameter, given: Any, converted: Any) -> None:
     """Warns about a value that a coordinator refuses."""
     kind = parameter.kind
     if not holds(kind, converted) or (isinstance(given, str) and not _is_readable(kind, given, converted)):
-        warn(
+        warn_user(
             f"local() accepts {given!r:.80} for {parameter.description}, but submit() refuses it; "
             f"pass a value of the type {kind}, or change the annotation"
         )

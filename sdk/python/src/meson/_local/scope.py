@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from .. import MesonError
+from .._runtime.warning import warn_user
 from .._values.forms import ARRAY, FILE, OBJECT, PART, TABLE, is_file
 from .._values.long import files_in
 from ..flow import Call, Carried, LoopVariable, Parameter
@@ -13,7 +14,6 @@ from ..placeholders import RUN_ID, SCHEDULED, Computed, Placeholder, Source, Tex
 from . import cel
 from .cel_functions import Failed
 from .cel_syntax import Unsupported, split
-from .differences import warn
 
 # The values of parameters and loop variables, and the outputs of steps.
 Known = dict[Source, Any]
@@ -56,7 +56,9 @@ def _condition(condition: Computed, known: Known) -> Any:
     def source(operand: object) -> str:
         if isinstance(operand, Placeholder) and isinstance(inner := source_of(operand), Computed):
             if sum(_has_files(it, known) for it in inner.operands) > 1:
-                warn(f"local() compares the files in `{inner.expression()}` by path, not by content; compare in a step")
+                warn_user(
+                    f"local() compares the files in `{inner.expression()}` by path, not by content; compare in a step"
+                )
             return inner.form.format(*map(source, inner.operands))
         name = f"operand{len(variables)}"
         variables[name] = partial(_operand, operand, known)
@@ -111,7 +113,7 @@ def _expression(source: str, call: Call, known: Known) -> str:
 
 
 def _unchanged(template: str, call: Call, error: Unsupported) -> str:
-    warn(
+    warn_user(
         f"local() cannot evaluate {error}, so step {call.name}{call.place} gets the text `{template}`; "
         "use submit(), or compute the value in a step"
     )

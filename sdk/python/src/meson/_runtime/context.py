@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from _contextvars import ContextVar
 from _thread import get_ident
 
 TYPE_CHECKING = False
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 plain_calls: list[dict[str, Any]] = []
 # The dynamic workflows whose own code is running, by thread. `None`: the thread runs a step of `local()`.
 callers: dict[int, Caller | None] = {}
+# Set in the tasks of an async step, which `local()` runs beside those of the function.
+in_local_step = ContextVar("in_local_step", default=False)
 
 
 def open_flow() -> Any:
@@ -28,7 +31,7 @@ def open_flow() -> Any:
 
 def caller() -> Caller | None:
     """Returns the dynamic workflow that makes the next call. That of another thread will refuse it."""
-    if not callers or open_flow():
+    if not callers or open_flow() or in_local_step.get():
         return None
     return callers.get(get_ident(), next(filter(None, [*callers.values()]), None))
 

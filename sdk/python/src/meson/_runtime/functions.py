@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 # CO_VARARGS and CO_VARKEYWORDS in the module `inspect`, which is slow to import.
 _TAKES_MORE, _TAKES_KEYWORDS = 0x04, 0x08
+# CO_COROUTINE and CO_ASYNC_GENERATOR.
+_ASYNC = 0x80 | 0x200
 # The result of a function that has called `sys.exit(0)`.
 _EXITED = object()
 
@@ -55,6 +57,7 @@ class Function:
     joined:     `concat` joins the result with others. Workflow files pass this too
     exact:      tuples, keys and subclasses in the result keep their types
     raises:     a dynamic workflow gets the exception of the function
+    inner:      that workflow has run the decorators above `@step`
     dynamic:    the function is such a workflow
     """
 
@@ -62,8 +65,8 @@ class Function:
         defer_annotations(found)
         self.name = name
         self._options = options
-        self._function = found.__wrapped__ if is_step(found) else found
         step = next(filter(is_step, unwrapped(found)), None)
+        self._function = step.__wrapped__ if step and (step is found or options.get("inner")) else found
         self._returns_value: bool = options.get("value", step is not None and step.returns_value)
         self._keeps_tables = step is not None or "value" in options
         self.is_exact: bool = options.get("exact", False)
@@ -131,14 +134,33 @@ class Function:
         library = module.partition(".")[0]
         return library if library in ("pandas", "polars", "pyarrow") or self._keeps_tables else "imported"
 
-    def call(self, positional: list[object], named: dict[str, object]) -> object:
-        """Runs the function to its end, also if it has `async` or `yield`."""
+    def call(self, positional: list[object], named: dict[str, object], keeps_loop: bool = True) -> object:
+        """Runs the function to its end, also if it has `async` or `yield`. `keeps_loop`: further calls may follow."""
         try:
-            return completed(self._function(*positional, **named))
+            return completed(self._function(*positional, **named), keeps_loop)
         except SystemExit as exit:
             if exit.code not in (None, 0):
                 raise
             return _EXITED
+
+    async def call_in_task(self, positional: list[object], named: dict[str, object]) -> object:
+        try:
+            return await finished(self._function(*positional, **named))
+        except SystemExit as exit:
+            if exit.code not in (None, 0):
+                raise
+            return _EXITED
+
+    def watch(
+        self, given: dict[str, Any], positional: list[object], named: dict[str, object]
+    ) -> Callable[[object], str]:
+        """Returns a function that takes the result of the call, and returns a warning about its changed arguments."""
+        if self._options.get("dynamic") or not self._keeps_tables or not {list, dict} & set(map(type, given.values())):
+            return lambda _: ""
+        from .mutation import watch_arguments
+
+        names = [*self.arguments[: self._positional], *[self.stars[0]] * len(positional)]
+        return watch_arguments(self.name, self.code, given, [*zip(names, positional), *named.items()])
 
     def outputs(self, result: Any, declared: list[str], is_written: Callable[[str], bool]) -> dict[str, object]:
         """Returns the outputs in a result. `is_written` tells whether the function has written one itself."""
@@ -176,26 +198,30 @@ class Function:
         return {name: result[name] for name in declared if name in result}
 
 
-def completed(result: Any) -> Any:
+def is_async(function: Any) -> bool:
+    """Returns whether a function, or one that it wraps, has `async def`."""
+    layers = [getattr(it, "func", it) if type(it).__name__ == "partial" else it for it in unwrapped(function)]
+    return any(getattr(getattr(it, "__code__", None), "co_flags", 0) & _ASYNC for it in layers)
+
+
+def is_pending(result: object) -> bool:
+    return type(result).__name__ in ("coroutine", "async_generator")
+
+
+async def finished(result: Any) -> Any:
+    if not is_pending(result):
+        return completed(result)
+    return [item async for item in result] if hasattr(result, "__aiter__") else await result
+
+
+def completed(result: Any, keeps_loop: bool = False) -> Any:
     """Returns the value of a coroutine, the items of a generator, or any other result as it is."""
-    if type(result).__name__ in ("coroutine", "async_generator"):
-        result = _await(result)
+    if is_pending(result) and keeps_loop:
+        from . import event_loop
+
+        result = event_loop.run(finished(result))
+    elif is_pending(result):
+        import asyncio
+
+        result = asyncio.run(finished(result))
     return list(result) if type(result).__name__ == "generator" else result
-
-
-def _await(pending: Any) -> object:
-    import asyncio
-    from concurrent.futures import ThreadPoolExecutor
-
-    async def finish() -> object:
-        return [item async for item in pending] if hasattr(pending, "__aiter__") else await pending
-
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        pass
-    else:
-        # The thread of a notebook has a loop already.
-        with ThreadPoolExecutor(1) as thread:
-            return thread.submit(asyncio.run, finish()).result()
-    return asyncio.run(finish())

@@ -87,7 +87,7 @@ class _Search:
     def __init__(self, path: list[str]) -> None:
         # Each has a module, and the names to import from it.
         self.imports: list[list[str]] = []
-        self.uses_hash = False
+        self.uses_hash = self.has_library = False
         self._path = path
         self._root = os.path.join(os.getcwd(), "")
         self._modules: dict[str, _Scope] = {}
@@ -276,6 +276,7 @@ class _Search:
         if not places or top == "__main__" or not (is_own or all(map(is_installed, places))):
             raise _End
         if is_certain:
+            self.has_library |= not is_own
             self.add(name, *names)
         elif (not is_own or name.startswith("meson.callbacks")) and [name, *names] not in self.imports:
             raise _End
@@ -382,8 +383,10 @@ def plan(argv: list[str], path: list[str], values: str) -> dict[str, Any] | None
         return None
     # The folder of a module in a package comes last in the path, so it replaces nothing.
     own = {entry for entry in path[: len(path) - bool(levels)] if entry.startswith(os.getcwd())}
+    # With libraries, it is faster to share the template of the steps.
+    first = [["meson._dynamic.remote"]] if options.get("dynamic") and not search.has_library else []
     return {
-        "imports": search.imports,
-        "before_call": len(search.imports) if before_call is None else before_call,
+        "imports": first + search.imports,
+        "before_call": len(first) + (len(search.imports) if before_call is None else before_call),
         "modules": sorted({module for entry in own for module in _module_names(entry)}),
     }

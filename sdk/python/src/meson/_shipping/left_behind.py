@@ -18,7 +18,7 @@ from .reach import Reach
 # Functions whose arguments are paths, those that write files, and those that change the state of a library.
 _TAKES_PATH = re.compile(r"Path|open|i?glob|join|joinpath|listdir|scandir|walk|exists|isfile|isdir|load|read_\w+")
 _WRITES = re.compile(r"write\w*|save\w*|dump|mkdir|to_(csv|parquet|pickle|json)")
-_SETTING = re.compile(r"(\w+_)?seed(_\w+)?|set_(config|option|default_\w+)|seterr")
+SETTING = re.compile(r"(\w+_)?seed(_\w+)?|set_(config|option|default_\w+)|seterr")
 
 
 def warn_about_files(reaches: list[Reach], bundle: Bundle) -> None:
@@ -67,6 +67,6 @@ def warn_about_settings(statements: Iterable[ast.stmt], reaches: list[Reach], pl
     own = {use.names for it in counted for use in it.uses}
     for node in (inner for statement in statements for inner in syntax.walk_scope(statement)):
         names = syntax.dotted(node.value) if isinstance(node, ast.Expr) else ()
-        if names and _SETTING.fullmatch(names[-1]) and (names[0] in used or len(names) == 1) and names not in own:
+        if names and SETTING.fullmatch(names[-1]) and (names[0] in used or len(names) == 1) and names not in own:
             message = f"{'.'.join(names)}() {place} has no effect on the steps of a cluster; call it in the step"
             warnings.warn(message, stacklevel=6)

@@ -24,18 +24,23 @@ _PROGRAMS = {"python", "r", "scala", "spark", "hive"}
 _FILE_ARGUMENTS = {"files", "script", "call", "app", "query"}
 # With these, a function can use any name of a module.
 _ANY_NAME = {"globals", "getattr", "vars", "eval", "__dict__"}
+# A larger container of a step is data.
+_MAX_ITEMS = 1_000
 _PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
 
 
 class Mentions:
     """Follows the names in a function through the functions, classes, modules and containers of the project."""
 
-    def __init__(self, function: Any) -> None:
+    def __init__(self, function: Any, imports: bool = True, enters_steps: bool = False) -> None:
+        """Without `imports`, it runs no module, and finds no files."""
+        self._imports, self._enters_steps = imports, enters_steps
+        self.functions: list[FunctionType] = []
         self.steps: list[Any] = []
         self.workflows: list[Any] = []
         # Texts that look like the paths of scripts.
         self.files: set[str] = set()
-        self._home = inspect.unwrap(function).__globals__
+        self._home = getattr(inspect.unwrap(function), "__globals__", None)
         # The values stay alive, so that their addresses are unique.
         seen: dict[int, object] = {}
         left = [function]
@@ -48,7 +53,7 @@ class Mentions:
     def _inside(self, value: Any) -> list[Any]:
         if is_step(value):
             self.steps.append(value)
-            return []
+            return [value.__wrapped__] if self._enters_steps else []
         if isinstance(value, sys.modules["meson.workflows"].Workflow):
             self.workflows.append(value)
             return [value.__wrapped__] if value.is_dynamic else []
@@ -56,6 +61,8 @@ class Mentions:
             self.files.update(value.files())
             return []
         if isinstance(value, (dict, list, tuple, set, frozenset)):
+            if self._enters_steps and len(value) > _MAX_ITEMS:
+                return []
             return [*value, *(value.values() if isinstance(value, dict) else ())]
         if isinstance(value, functools.partial):
             return [value.func, value.args, value.keywords]
@@ -75,7 +82,7 @@ class Mentions:
         """Returns whether a module belongs to the project, or is a library that uses Meson."""
         file = names.get("__file__") or ""
         is_user = not file.startswith(_PACKAGE) and (_is_project(file) or any(map(is_step, [*names.values()])))
-        return names is self._home or is_user
+        return names is self._home or (is_user and names.get("__name__") not in ("_meson_observer", "sitecustomize"))
 
     def _of_function(self, function: FunctionType) -> Iterator[Any]:
         yield from (function.__defaults__, function.__kwdefaults__, vars(function).get("__wrapped__"))
@@ -84,9 +91,10 @@ class Mentions:
                 yield cell.cell_contents
         if not self._is_own(function.__globals__):
             return
-        self.files.update(_files(function))
-        names = dict.fromkeys(name for code in _codes(function.__code__) for name in code.co_names)
-        spaces = [function.__globals__, *map(vars, _imports(function))]
+        self.functions.append(function)
+        self.files.update(_files(function) if self._imports else ())
+        names = dict.fromkeys(name for code in codes(function.__code__) for name in code.co_names)
+        spaces = [function.__globals__, *map(vars, _imports(function) if self._imports else ())]
         for space in spaces:
             takes_all = "globals" in names if space is function.__globals__ else _ANY_NAME & names.keys()
             for value in [*space.values()] if takes_all and self._is_own(space) else map(space.get, names):
@@ -99,11 +107,11 @@ def _is_project(file: str) -> bool:
     return os.path.isfile(file) and not file.startswith(os.path.dirname(os.__file__)) and "-packages" not in file
 
 
-def _codes(code: CodeType) -> Iterator[CodeType]:
+def codes(code: CodeType) -> Iterator[CodeType]:
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _codes(constant)
+            yield from codes(constant)
 
 
 def _nodes(function: FunctionType) -> list[ast.AST]:

@@ -13,7 +13,7 @@ from .project import Definition
 from .reach import Reach
 
 _SEEDS = re.compile(r"(\w+_)?seed(_\w+)?|default_rng|Random|RandomState")
-_DRAWS = re.compile(
+DRAWS = re.compile(
     r"rand\w*|Random\w+|(re)?sample|shuffle|choices?|permutation|integers|\w*normal|uniform|gauss|rvs|train_test_split"
 )
 
@@ -43,7 +43,7 @@ def _describe(statement: syntax.Statement) -> tuple[int, bool, bool]:
         return 0, False, False
     calls = [it for it in ast.walk(statement.node) if isinstance(it, ast.Call)]
     unseeded = [it for it in calls if not any(word.arg in ("seed", "random_state") for word in it.keywords)]
-    return 0, bool(_line_of_seed(calls)), any(_DRAWS.fullmatch(name) for it in unseeded for name in syntax.dotted(it))
+    return 0, bool(_line_of_seed(calls)), any(DRAWS.fullmatch(name) for it in unseeded for name in syntax.dotted(it))
 
 
 def _line_of_seed(nodes: Iterable[ast.AST]) -> int:

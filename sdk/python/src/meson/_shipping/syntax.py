@@ -9,7 +9,7 @@ import symtable
 import warnings
 from collections.abc import Iterator
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 Definition = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
 
@@ -81,17 +81,24 @@ def bound_names(node: ast.AST) -> set[str]:
     return names
 
 
+def changed_target(node: ast.AST) -> Any:
+    """Returns the node if it is assigned or deleted, or the method of a call like `a.append(1)`."""
+    if isinstance(node, ast.Call):
+        return node.func if isinstance(node.func, ast.Attribute) and node.func.attr in _CHANGING else None
+    return (
+        node
+        if isinstance(node, (ast.Name, ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load)
+        else None
+    )
+
+
 def changed_names(node: ast.AST) -> set[str]:
     """Returns the names whose objects a statement visibly changes, like `a` in `a[0] = 1` and `a.append(1)`."""
     names = set()
     for inner in ast.walk(node):
-        target: ast.AST | None = None
+        target = None if isinstance(inner, ast.Name) else changed_target(inner)
         if isinstance(inner, ast.Global):
             names.update(inner.names)
-        elif isinstance(inner, (ast.Attribute, ast.Subscript)) and not isinstance(inner.ctx, ast.Load):
-            target = inner
-        elif isinstance(inner, ast.Call) and isinstance(inner.func, ast.Attribute) and inner.func.attr in _CHANGING:
-            target = inner.func
         while isinstance(target, (ast.Attribute, ast.Subscript)):
             target = target.value
         names.update(dotted(target)[:1] if target else ())

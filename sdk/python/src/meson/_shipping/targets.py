@@ -6,6 +6,7 @@ import ast
 import linecache
 import os
 import sys
+from itertools import chain, takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .. import MesonError
@@ -45,8 +46,15 @@ def locate(step: Step[Any, Any]) -> Target | None:
         return has_wrapped and any(is_step(it) and it.__wrapped__ is function for it in unwrapped(value))
 
     own = [Target(names, step.__name__) for names in homes if step.__name__ in names]
-    others = [Target(names, name) for names in step.homes for name in names if not name.startswith("_")]
-    return next((target for target in [*own, *others] if leads_to_it(target.value)), None)
+    others = (Target(names, name) for names in step.homes for name in [*names] if not name.startswith("_"))
+    return next((target for target in chain(own, others) if leads_to_it(target.value)), None)
+
+
+def decorators_above(step: Step[Any, Any]) -> list[Any]:
+    """Returns the wrappers between the global name of a step and `@step`."""
+    target = locate(step)
+    layers = unwrapped(target.value) if target and target.value is not step.__wrapped__ else []
+    return list(takewhile(lambda it: not is_step(it), layers))
 
 
 def is_cell(file: str) -> bool:

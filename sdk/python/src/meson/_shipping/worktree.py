@@ -7,6 +7,7 @@ import stat
 import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 from .. import MesonError
 from ..bundle import _MAX_FILES, Bundle
@@ -36,7 +37,43 @@ def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
             name = Counter(it[1].partition("/")[0] for it in found).most_common(1)[0][0]
             raise MesonError(f"cannot send {bundle.root}: it has over {_MAX_FILES:,} files, most in {name}; {_REMEDY}")
     bundle.remedy = _REMEDY
+    _warn_about_links(found)
+    _warn_about_empty_folders(bundle.root, found, without)
     return bundle.add_all(sorted(found, key=lambda it: it[1]), f"the project {bundle.root}")
+
+
+def _warn_about_links(found: list[_Found]) -> None:
+    """Warns if several paths lead to one file. Python modules are left out, because scripts rarely change them."""
+    paths: dict[tuple[int, int], str] = {}
+    for _, path, status in found:
+        if (
+            status.st_ino
+            and (other := paths.setdefault((status.st_dev, status.st_ino), path)) != path
+            and not path.endswith(".py")
+        ):
+            message = (
+                f"{path} and {other} are linked, but a script gets separate copies; if it changes one, use --in-place"
+            )
+            return warnings.warn(message, stacklevel=1)
+
+
+def _warn_about_empty_folders(root: str, found: list[_Found], without: Sequence[str]) -> None:
+    """Looks at the two upper levels."""
+    parents = {"", *(path.partition("/")[0] + "/" for _, path, _ in found if "/" in path)}
+    with suppress(OSError):
+        folders = [
+            parent + it.name
+            for parent in sorted(parents)
+            for it in os.scandir(os.path.join(root, parent))
+            if it.is_dir()
+        ]
+        for path in folders:
+            with os.scandir(os.path.join(root, path)) as entries:
+                if not next(entries, None) and path not in without and not path.startswith("."):
+                    message = (
+                        f"the empty folder {path} is not sent; if a script needs it, add a file like {path}/.gitkeep"
+                    )
+                    return warnings.warn(message, stacklevel=1)
 
 
 def _files(

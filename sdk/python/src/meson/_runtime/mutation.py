@@ -1,0 +1,154 @@
+"""Finds the objects that code has changed in place. Another process has its own copies, so such a change is lost.
+
+Each step with a list among its arguments imports this module, so it imports almost nothing.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from itertools import islice
+from types import CodeType, ModuleType
+
+from .._values.forms import is_a, is_file
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+    from typing import Any
+
+_PLAIN = frozenset({type(None), bool, int, float, complex, str, bytes})
+_MAX_OBJECTS = 2_000
+# Of a larger container, table or array, a snapshot has the size and a sample.
+_MAX_ITEMS, _FEW_ITEMS = 100_000, 61
+
+
+class Snapshot:
+    """The state of a value, and of the nearest objects in it. Paths count only if they are `copies`."""
+
+    def __init__(self, value: object, copies: bool = False, items: int = _MAX_ITEMS) -> None:
+        self._items = items
+        # Each object, a function for its state, and that state.
+        self._objects: dict[int, tuple[object, Callable[[], object], object]] = {}
+        queue = [value]
+        for it in queue:
+            if type(it) in _PLAIN or id(it) in self._objects or (hasattr(type(it), "__fspath__") and not copies):
+                continue
+            try:
+                read, inner = self._reader(it)
+                self._objects[id(it)] = it, read, read()
+                queue += islice((part for part in inner if type(part) not in _PLAIN), _MAX_OBJECTS - len(queue))
+            except Exception:
+                # The classes of the user can raise anything, and a warning must not fail the step.
+                continue
+
+    def changed(self) -> list[object]:
+        found = []
+        for value, read, before in self._objects.values():
+            try:
+                found += [] if read() == before else [value]
+            except Exception:
+                found.append(value)
+        return found
+
+    def has(self, value: object) -> bool:
+        """Returns whether the value is in it. A folder also counts if a file of it is."""
+        paths = [os.fspath(it) for it, _, _ in self._objects.values() if isinstance(it, os.PathLike)]
+        return id(value) in self._objects or (
+            isinstance(value, os.PathLike) and any(it.startswith(os.fspath(value)) for it in paths)
+        )
+
+    def _stride(self, size: int) -> int:
+        """Returns the distance between the compared items. All objects together have a limit."""
+        # A wide sample would load all pages of a mapped file.
+        stride = 1 + size // (max(self._items, _FEW_ITEMS) if size < 20 * _MAX_ITEMS else _FEW_ITEMS)
+        self._items -= size // stride // 2
+        return stride
+
+    def _reader(self, it: Any) -> tuple[Callable[[], object], Iterable[object]]:
+        """Returns a function for the state of one object, and the objects in it."""
+        if isinstance(it, (list, tuple, set, dict, bytearray)) or is_a(it, "collections", "deque"):
+            stride, parts = self._stride(len(it)), [it, it.values()] if isinstance(it, dict) else [it]
+            inner = [*islice(parts[-1], _MAX_OBJECTS)]
+            return lambda: (len(it), [_marks([*islice(part, 0, None, stride)]) for part in parts]), inner
+        if isinstance(it, os.PathLike):
+            return lambda: _files(os.fspath(it)), ()
+        if is_a(it, "numpy", "ndarray"):
+            stride = self._stride(it.size)
+            return lambda: (it.shape, it.flat[::stride].tobytes()), ()
+        if is_a(it, "torch", "Tensor"):
+            stride = self._stride(it.numel())
+            return lambda: repr(it.detach().reshape(-1)[::stride].cpu().double().sum().item()), ()
+        if is_a(it, "torch.nn", "Module"):
+            return tuple, it.parameters()
+        if any(is_a(it, library, name) for library in ("pandas", "polars") for name in ("DataFrame", "Series")):
+            stride = self._stride(len(it) * (it.shape[1:] or [1])[0])
+            sample = it.iloc[::stride].copy() if is_a(it, "pandas.core.generic", "NDFrame") else it[::stride].clone()
+            return lambda: (it.shape, sample.equals(getattr(it, "iloc", it)[::stride])), ()
+        if hasattr(type(it), "__length_hint__"):
+            return it.__length_hint__, ()
+        if is_a(it, "random", "Random"):
+            return it.getstate, ()
+        if is_a(it, "numpy.random", "Generator") or is_a(it, "numpy.random", "RandomState"):
+            return lambda: repr(it.bit_generator.state if hasattr(it, "bit_generator") else it.get_state()), ()
+        if isinstance(it, (type, ModuleType)) or is_a(it, "logging", "Logger"):
+            return tuple, ()
+        return _attributes(it)
+
+
+def _marks(items: list[object]) -> list[object]:
+    """Returns plain values as they are, and the addresses of the others."""
+    return items if _PLAIN.issuperset(map(type, items)) else [it if type(it) in _PLAIN else (id(it),) for it in items]
+
+
+def _attributes(value: object) -> tuple[Callable[[], object], Iterable[object]]:
+    kind = type(value)
+    slots = [name for name in getattr(kind, "__slots__", ()) if not name.startswith("__")]
+    file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
+    is_own = "-packages" not in file and not file.startswith(os.path.dirname(os.__file__))
+
+    def every() -> dict[str, object]:
+        fields = {
+            name: it
+            for name, it in getattr(value, "__dict__", {}).items()
+            if not hasattr(getattr(kind, name, None), "__get__")
+        }
+        return {**fields, **{name: getattr(value, name, None) for name in slots}}
+
+    # Properties, the private attributes of libraries, and empty private ones can be caches.
+    private = {name for name, it in every().items() if is_own and it is not None and not (type(it) is dict and not it)}
+
+    def fields() -> dict[str, object]:
+        return {name: it for name, it in every().items() if name[0] != "_" or name in private}
+
+    return lambda: dict(zip(found := fields(), _marks([*found.values()]))), fields().values()
+
+
+def _files(path: str) -> list[tuple[str, int, int]]:
+    below = (os.path.join(folder, it) for folder, _, names in os.walk(path) for it in names if not it.endswith(".pyc"))
+    found = [(it, os.lstat(it)) for it in (islice(below, _MAX_OBJECTS) if os.path.isdir(path) else [path])]
+    return [(name, it.st_size, it.st_mtime_ns) for name, it in found]
+
+
+def _has_file(value: Any) -> bool:
+    parts = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    return is_file(value) or any(map(_has_file, islice(parts, 16)))
+
+
+def watch_arguments(
+    function: str, code: CodeType | None, given: dict[str, Any], arguments: list[tuple[str, object]]
+) -> Callable[[object], str]:
+    """See `Function.watch`. `given` has the JSON of the arguments."""
+    snapshots = [(name, Snapshot(value, _has_file(given.get(name, given)))) for name, value in arguments]
+
+    def warning(result: object) -> str:
+        for name, snapshot in snapshots:
+            if (changed := snapshot.changed()) and not all(map(Snapshot(result, True).has, changed[:8])):
+                place = f" in {os.path.basename(code.co_filename)}:{code.co_firstlineno}" if code else ""
+                return (
+                    f"{function}(){place} changes its argument `{name}` and does not return it; a step has its own "
+                    "copy, so the change is lost; return the value and pass that on, or change a copy"
+                )
+        return ""
+
+    return warning
