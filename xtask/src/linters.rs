@@ -53,9 +53,12 @@ pub(crate) fn python() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs ESLint on TypeScript files.
+/// Runs the linters that need Node.js: ESLint on TypeScript files, and pyright beside mypy on the examples of the manual.
 pub(crate) fn typescript() -> anyhow::Result<()> {
-    shell::run(&mut eslint()?)
+    shell::run(&mut eslint()?)?;
+    let mut check = program(installed("python")?);
+    check.arg("xtask/check_examples.py").arg(installed("mypy")?);
+    shell::run(check.arg(root().join(SETTINGS).join("node_modules/.bin/pyright")))
 }
 
 /// Applies the fixes that ruff and ESLint suggest, and formats Python files.

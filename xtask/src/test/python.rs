@@ -15,6 +15,7 @@ const PACKAGE: &str = "sdk/python";
 
 /// The tests of the code that turns Python into workflows. It reads bytecode and frames, which differ between versions.
 const FRONT_END: &[&str] = &[
+    "async_referee",
     "branches",
     "cache",
     "constructs",
