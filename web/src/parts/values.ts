@@ -53,6 +53,14 @@ export function numberOf(value: unknown): number | undefined {
   return name === "nan" ? NaN : name === "inf" ? Infinity : name === "-inf" ? -Infinity : undefined;
 }
 
+/** Replaces dates, tuples and enums of Python by their JSON, as a user would type them. */
+export function withoutTags(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withoutTags);
+  if (!isObject(value)) return value;
+  if (isObject(value.$python) && "value" in value.$python) return withoutTags(value.$python.value);
+  return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, withoutTags(field)]));
+}
+
 /** Formats a value for reading: numbers have sensible digits, and files have their names. */
 export function formatReadable(value: unknown): string {
   return typeof value === "string" ? value : readable(value);

@@ -96,6 +96,11 @@ export default function Run() {
     >
       {error && <Problem error={error} />}
       <RunWait run={run} />
+      {run.warnings?.map((text) => (
+        <p key={text} className="note waiting">
+          <b>Warning:</b> {text}
+        </p>
+      ))}
       {run.undelivered?.map(({ type, target, error }) => (
         <p key={type + target} className="note waiting">
           {target} did not accept the notification {type}: {error}

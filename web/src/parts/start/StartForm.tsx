@@ -6,6 +6,7 @@ import { Button } from "../Button";
 import { Dialog } from "../Dialog";
 import { Problem } from "../Problem";
 import { formatValue } from "../Json";
+import { withoutTags } from "../values";
 import { parseParam } from "./parseParam";
 import "./start.css";
 
@@ -44,7 +45,9 @@ export function StartForm({ workflow, values = {}, onClose }: Props) {
     const given: Record<string, unknown> = {};
     const mistakes: Record<string, string> = {};
     for (const param of params) {
-      const parsed = parseParam(param, String(form.get(param.name) ?? ""));
+      const text = String(form.get(param.name) ?? "");
+      const isUnchanged = param.declared && text !== "" && text === initialText(param, values[param.name]);
+      const parsed = isUnchanged ? { value: values[param.name] ?? undefined } : parseParam(param, text);
       if ("mistake" in parsed) mistakes[param.name] = parsed.mistake;
       else if (parsed.value !== undefined) given[param.name] = parsed.value;
     }
@@ -87,10 +90,16 @@ interface FieldProps {
   mistake?: string;
 }
 
-function Field({ param: { name, type, doc, default: preset, optional }, value, mistake }: FieldProps) {
+function initialText(param: Param, value: unknown): string {
+  const initial = value ?? param.default;
+  return initial === undefined ? "" : formatValue(param.declared ? withoutTags(initial) : initial);
+}
+
+function Field({ param, value, mistake }: FieldProps) {
+  const { name, type, doc, default: preset, optional, declared } = param;
+  const label = declared?.name ?? type;
   const isRequired = preset === undefined && !optional;
-  const initial = value ?? preset;
-  const text = initial === undefined ? "" : formatValue(initial);
+  const text = initialText(param, value);
   const shared = {
     name,
     defaultValue: text,
@@ -101,7 +110,7 @@ function Field({ param: { name, type, doc, default: preset, optional }, value, m
   return (
     <div className="param">
       <label>
-        <b>{name}</b> <span className="muted">{isRequired ? `${type}, required` : type}</span>
+        <b>{name}</b> <span className="muted">{isRequired ? `${label}, required` : label}</span>
         {type === "bool" ? (
           <select {...shared}>
             {isRequired && <option value="">choose…</option>}
