@@ -13,7 +13,7 @@
 //! * [`data`]: large inputs and outputs.
 //! * [`project`]: edits in a large project.
 //! * [`batches`]: a table in batches beside a plain loop.
-//! * [`scripts`]: metrics and searches beside MLflow and Optuna, and dynamic workflows beside Prefect.
+//! * [`scripts`]: metrics and searches beside MLflow and Optuna, dynamic workflows beside Prefect and Temporal, and scripts beside `sh`.
 //! * [`torch`]: a gang of PyTorch on each kind of pool.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
@@ -62,7 +62,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 30] = [
+const PARTS: [&str; 32] = [
     "matching",
     "offers",
     "scale",
@@ -79,6 +79,8 @@ const PARTS: [&str; 30] = [
     "batches",
     "training",
     "dynamic",
+    "awaiting",
+    "chains",
     "torch",
     "history",
     "retention",
@@ -286,7 +288,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "project" => project::measure(table, plan)?,
         "chaos" => chaos::measure(table, plan)?,
         "batches" => batches::measure(table, plan)?,
-        "training" | "dynamic" => scripts::measure(part, table)?,
+        "training" | "dynamic" | "awaiting" | "chains" => scripts::measure(part, table)?,
         "torch" => torch::measure(table)?,
         "history" => history::measure(table, data, options.runs)?,
         "retention" => retention::measure(table, data, options.runs)?,

@@ -1,4 +1,4 @@
-//! The parts that a script in `benches/peers` measures alone: `training` and `dynamic`.
+//! The parts that a script in `benches/peers` measures alone.
 
 use anyhow::{Context, ensure};
 use meson_tests::Dev;

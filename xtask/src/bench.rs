@@ -17,7 +17,7 @@ const POSTGRESQL: Need = Need {
 };
 
 /// The other engines and the libraries of the parts in Python.
-const PYTHON_PEERS: [&str; 14] = [
+const PYTHON_PEERS: [&str; 15] = [
     "ray==2.61.0",
     "dask[distributed]==2026.11.0",
     "scikit-learn==1.9.1",
@@ -27,6 +27,7 @@ const PYTHON_PEERS: [&str; 14] = [
     "pyarrow==26.0.1",
     "optuna==5.1.0",
     "prefect==3.9.8",
+    "temporalio==1.38.0",
     "submitit==1.5.4",
     "mlflow-skinny==3.19.0",
     // MLflow needs these for SQLite.
@@ -68,6 +69,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             "observing",
             "training",
             "dynamic",
+            "awaiting",
+            "chains",
             "batches",
             "slurm",
         ]
@@ -82,6 +85,13 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         && let Some(slurm) = Tool::named("slurm")
     {
         Tools::new()?.install(slurm)?;
+    }
+    if !selects || names("awaiting") {
+        let programs = setup::conda("temporal", &["temporalio-cli"], "temporal")?;
+        bench.env(
+            "MESON_TEMPORAL",
+            programs.context("the part `awaiting` needs micromamba")?,
+        );
     }
     let _engine = names("torch").then(setup::docker).transpose()?;
     if names("torch") {
