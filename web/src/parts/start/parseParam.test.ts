@@ -31,3 +31,8 @@ test("empty field is only a mistake without a default", () => {
   expect(parse("int", "", 3)).toEqual({ value: undefined });
   expect(parse("string", "", "text")).toEqual({ value: "" });
 });
+
+test("text for a declared type goes to the coordinator unchanged", () => {
+  const declared = { name: "list[str]", form: {} };
+  expect(parseParam({ name: "x", type: "list", declared }, "1042,3.10")).toEqual({ value: "1042,3.10" });
+});
