@@ -400,6 +400,6 @@ def test_result_of_batches_has_items(result):
         @workflow(dynamic=True)
         def flow():
             parts = meson.batches(export(), 2)
-            return parts[-1].read_text() if parts else None
+            return parts[len(parts) - 1].read_text() if parts else None
     """
     assert result(text) == "c\n"

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from .. import MesonError
 from .._runtime import context
 from .._runtime.functions import completed, is_async, unwrapped
-from .._values.forms import OBJECT, is_file
+from .._values.forms import LISTS, OBJECT, is_file
 from .._values.uploads import Uploads
 from ..flow import Call
 from ..placeholders import at_line, user_line
@@ -305,10 +305,15 @@ class Caller(ABC):
             self._inheritance.see_end(future._call)
         value = self._json(future)
         try:
-            value = self._decode(value)
+            value = self._whole(value)
         except MesonError as error:
             self.refuse(f"cannot read the result of {future._call.name}(){user_line()}: {error}, or pass its future on")
         return value if future._keys else Outputs(value) or None
+
+    def _whole(self, value: Any) -> Any:
+        if isinstance(value, dict) and [*value] == [LISTS] and not self.has_old_rules:
+            return [item for part in self._decode(value[LISTS]) for item in part]
+        return self._decode(value)
 
     def _json(self, future: Future[Any]) -> Any:
         """Waits for a future, and returns its value with references to the files."""
@@ -320,8 +325,10 @@ class Caller(ABC):
         value: Any = {RESULT: None, **call.outputs} if call.may_lack_result else call.outputs
         for key in future._keys:
             value = _as_list(value) if isinstance(key, int) else value
-            if isinstance(value, dict) and (OBJECT in value or "$artifact" in value or is_file(value)):
-                value = self._files.encode("part", self._decode(value)[key], "", exact=True)
+            if isinstance(value, dict) and (
+                OBJECT in value or [*value] == [LISTS] or "$artifact" in value or is_file(value)
+            ):
+                value = self._files.encode("part", self._whole(value)[key], "", exact=True)
             else:
                 value = value[key]
         return value

@@ -5,6 +5,8 @@ import sys
 FILE, FLOAT, OBJECT = "$file", "$float", "$python"
 # Beside FILE: what a coordinator must know of the content, and a pointer to a part of the content.
 OUTLINE, PART = "$outline", "$part"
+# The result of `batches`: lists that together are one list. See crates/core/src/expression/long.rs.
+LISTS = "$lists"
 
 JSON, TABLE, ARRAY, PICKLE = KINDS = ("value.json", "table.parquet", "array.npy", "value.pickle")
 # The JSON in the folder of a long value with files. See crates/executor/src/task/parts.rs.

@@ -11,7 +11,7 @@ from typing import Any
 from .. import MesonError
 from .._values import tables
 from .._values.encoding import Encoder, decode
-from .._values.forms import FILE, OUTLINE, TABLE, is_file
+from .._values.forms import FILE, LISTS, OUTLINE, TABLE, is_file
 from .._values.long import to_text
 from . import folders, kinds, lists, parquet, texts
 from .kinds import Content, NewPath, Reading
@@ -21,8 +21,6 @@ MAX_BATCHES = 50_000
 # The output of the step has the references to so many files at most, each with a name of at most so many bytes.
 _MAX_FILES = 200
 _MAX_NAME_BYTES = 100
-# See `LISTS` in crates/core/src/expression/long.rs.
-_LISTS = "$lists"
 _NAME = "batch"
 _MAX_SIZE = 1 << 62
 
@@ -167,7 +165,7 @@ def store(batches: Iterator[Any], new_path: NewPath) -> tuple[dict[str, Any], in
                     writer.extend([json.loads(spool.readline())])
                 stored.append(_relative({FILE: writer.close(), OUTLINE: _outline(own)}))
     os.remove(spool.name)
-    return {_LISTS: stored}, len(outlines)
+    return {LISTS: stored}, len(outlines)
 
 
 def _outline(of_batches: list[object]) -> dict[str, Any]:
