@@ -374,3 +374,27 @@ def test_other_lost_state_gets_its_warning(flow, in_step, in_function, word):
     """
     with pytest.warns(UserWarning, match=word):
         flow(text).local()
+
+
+@both
+def test_step_that_raises_cancelled_error_has_failed(flow, how):
+    text = """
+        from concurrent.futures import CancelledError
+
+        @step(retries=0)
+        def fail():
+            raise CancelledError
+
+        @workflow(dynamic=True)
+        def flow():
+            fail.start()
+    """
+    with pytest.raises(meson.MesonError, match="never read"):
+        print(getattr(flow(text), how)().result)
+
+
+def test_future_and_integer_are_different_keys(flow):
+    assert (
+        flow("\n        @workflow(dynamic=True)\n        def flow(): return len({0, same.start(1)})").local().result
+        == 2
+    )

@@ -9,7 +9,6 @@ import re
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from concurrent.futures import CancelledError
 from contextvars import ContextVar
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -25,7 +24,7 @@ from ..steps import RESULT, Step
 from . import sites, tasks
 from .annotations import converted
 from .fragments import AFTER, Fragment
-from .futures import Future, Outputs, Pending, Reference, futures_in, replace_futures
+from .futures import CancelledError, Future, Outputs, Pending, Reference, futures_in, replace_futures
 from .inheritance import Inheritance
 from .state import State
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 from collections.abc import Callable, Generator, Iterable, Iterator
-from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
 from .. import MesonError
@@ -28,6 +28,10 @@ class Outputs(dict[str, Any]):
         if name not in self:
             raise AttributeError(f"there is no output {name!r}; the outputs are: {', '.join(self) or 'none'}")
         return self[name]
+
+
+class CancelledError(concurrent.futures.CancelledError):
+    """The function has cancelled a call. A step that raises the base class has failed."""
 
 
 class Pending:
@@ -57,6 +61,9 @@ class Pending:
         self._listeners.append(listener)
         if self.has_ended:
             self.finish()
+
+    def cancellation(self) -> CancelledError:
+        return CancelledError(f"the function has cancelled {self.name}(){self.place}")
 
     def finish(self) -> None:
         self.has_ended = True
@@ -122,8 +129,8 @@ class Future(Unknown, Generic[Result]):  # type: ignore[misc]
         return self is other if isinstance(other, Future) else self._refuse()
 
     def __hash__(self) -> int:
-        # A set of futures must have the same order in each replay.
-        return self._call.position
+        # A set of futures must have the same order in each replay. A usual integer must have another hash.
+        return self._call.position + (1 << 59)
 
     __bool__: Callable[..., Any] = _refuse
     __iter__: Callable[..., Any] = _refuse

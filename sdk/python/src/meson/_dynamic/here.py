@@ -12,7 +12,6 @@ import time
 import types
 from bdb import BdbQuit
 from collections.abc import Callable, Coroutine, Generator, Iterator
-from concurrent.futures import CancelledError
 from contextlib import AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -163,7 +162,7 @@ class Here(Caller):
     def cancel(self, call: Pending) -> None:
         if call.end[1] > self._clock:
             self.warn(f"local() has run {call.name}(){call.place} before it is cancelled; use submit() to stop it")
-            call.error = CancelledError(f"the function has cancelled {call.name}(){call.place}")
+            call.error = call.cancellation()
         call.is_read = True
 
     def as_completed(self, futures: list[Future[Any]], timeout: float | None) -> Iterator[Future[Any]]:

@@ -6,13 +6,12 @@ Both follow from the program and not from timing, so a replay finds the same one
 from __future__ import annotations
 
 import warnings
-from concurrent.futures import CancelledError
 from typing import Any
 
 from .._graph.inheritance import CHOSEN, FILES, MAX_SCRIPTS, ORDER, REMEDY, Earlier, hands_on, order
 from .._runtime.failures import Cancelled
 from .fragments import Fragment
-from .futures import Future, Pending, futures_in
+from .futures import CancelledError, Future, Pending, futures_in
 
 
 class Inheritance:

@@ -15,7 +15,6 @@ import sys
 import tempfile
 from collections import deque
 from collections.abc import Iterator
-from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
@@ -318,7 +317,7 @@ class Remote(Caller):
             self._journal.withdrawn.add(call.position)
             self._exchange.cancelled.append((call.position, self._ids.get(call)))
         if call not in self._ids:
-            call.error = _cancelled(call)
+            call.error = call.cancellation()
             self._end(call)
 
     def as_completed(self, futures: list[Future[Any]], timeout: float | None) -> Iterator[Future[Any]]:
@@ -350,7 +349,7 @@ class Remote(Caller):
             pending, result = self._active.pop(id), self._journal.results.pop(id)
             pending.outputs, pending.end = result.get("outputs", {}), result["end"]
             if "failure" in result:
-                pending.error = _cancelled(pending) if result["is_cancelled"] else _exception(result["failure"])
+                pending.error = pending.cancellation() if result["is_cancelled"] else _exception(result["failure"])
             self._origins.add(pending)
             self._end(pending)
 
@@ -403,10 +402,6 @@ class Remote(Caller):
 
     def _decode(self, value: Any) -> Any:
         return self.transfers.read(value)
-
-
-def _cancelled(call: Pending) -> Exception:
-    return CancelledError(f"the function has cancelled {call.name}(){call.place}")
 
 
 def _exception(failure: dict[str, Any]) -> Exception:
