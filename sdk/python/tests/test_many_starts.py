@@ -56,14 +56,16 @@ def test_calls_begin_without_a_wait_and_a_cancel_cleans_up(flow, tmp_path):
     assert noted(tmp_path)[40:] == ["cleaned"]
 
 
-def test_refused_call_in_a_row_fails_the_run_with_its_line(flow, tmp_path):
+@pytest.mark.parametrize("then", ["pass", "__import__('signal').pause()"])
+def test_refused_call_in_a_row_fails_the_run_with_its_line(flow, tmp_path, then):
     text = """
         @workflow(dynamic=True, defaults={"env": {"KEY": meson.secret("row-key")}})
         def flow():
             for value in [*range(30), os.environ["KEY"], "later"]:
                 quick.start(value)
-    """
+            THEN
+    """.replace("THEN", then)
     meson.client.Client().put("/v1/secrets/row-key", {"value": "open-sesame-123"})
     with pytest.raises(meson.RunFailed, match=r"quick.start\(value\).: it contains the value of a secret"):
-        flow(text).submit().wait(show=False)
+        flow(text).submit().wait(show=False, timeout=120)
     assert set(noted(tmp_path)) <= set(map(str, range(30)))

@@ -5,13 +5,15 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use meson_protocol::files::open_file;
 use nix::fcntl::OFlag;
+
+use super::layout::Layout;
 
 /// The deepest folder that is copied.
 const MAX_DEPTH: usize = 64;
@@ -87,6 +89,14 @@ pub(crate) fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
     to.set_modified(metadata.modified()?)?;
     let mode = metadata.permissions().mode();
     to.set_permissions(PermissionsExt::from_mode(mode & 0o777 | 0o400))
+}
+
+/// Reads the start of a small file in [`Layout::root`]. Removes the file, because the next attempt can get the same folder.
+pub(crate) fn take_text(layout: &Layout, name: &str, bytes: usize) -> Option<String> {
+    let path = layout.root().join(name);
+    let text = io::read_to_string(open_file(&path).ok()?.take(bytes as u64));
+    let _ = std::fs::remove_file(path);
+    text.ok().filter(|it| !it.is_empty())
 }
 
 #[cfg(test)]

@@ -3,13 +3,13 @@
 //! The function connects to a socket in its task folder. Each line is a [`Message`], and its answer is `{"Ok": …}` or
 //! `{"Err": "…"}`. `sdk/python/src/meson/_dynamic/link.py` is the other side.
 
-use std::io::{self, Read};
+use std::io;
 use std::time::Duration;
 
 use meson_core::run::journal::Request;
 use meson_core::run::{FailureClass, LaunchKind, limits};
+use meson_protocol::api::ErrorBody;
 use meson_protocol::calls::{Answer, Exchange};
-use meson_protocol::files::open_file;
 use meson_protocol::task::TaskPayload;
 use reqwest::StatusCode;
 use serde::Deserialize;
@@ -20,7 +20,7 @@ use tokio::net::UnixListener;
 use super::handover::Handover;
 use super::results::Results;
 use super::{Attempt, collect, inputs};
-use crate::attempt::folder::Folder;
+use crate::attempt::folder::{Folder, take_text};
 use crate::attempt::layout::{EXCEPTION, Layout, SOCKET, WARNING};
 use crate::attempt::render::with_files;
 use crate::client::coordinators::{LONGEST_PAUSE, REQUEST_TIMEOUT, short_body};
@@ -35,13 +35,15 @@ const READ_BYTES: usize = 256 << 10;
 const MESSAGE_BYTES: u64 = 8 << 20;
 /// How long the coordinators may be unavailable before the attempt fails.
 const RETRY_FOR: Duration = Duration::from_secs(600);
+/// A function that uses its closed socket writes its output, and exits. Any other one is killed after this time.
+pub(super) const EXIT_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Message {
     /// Sends an [`Exchange`] to a coordinator.
     Exchange(Value),
-    /// Commits a [`Request`] before the next message, and has no answer. The function repeats it if the journal lacks it.
+    /// Commits a [`Request`] before the next message, and has no answer. Its refusal fails the attempt.
     Post(Value),
     /// Returns a value with references instead of its files.
     Store(Value),
@@ -68,7 +70,7 @@ fn broken(error: io::Error) -> TaskFailure {
     TaskFailure::infrastructure(format!("cannot serve the calls of the function: {error}"))
 }
 
-/// Answers messages until the function closes its connection. Returns a failure after which another attempt may succeed.
+/// Answers messages until the function closes its connection. After a failure, the function must not continue.
 pub(super) async fn serve(
     attempt: &Attempt<'_>,
     listener: UnixListener,
@@ -100,30 +102,24 @@ pub(super) async fn serve(
                 }
                 continue;
             }
-            Ok(Message::Exchange(body)) if secrets.are_in_value(&body) => {
-                Err(TaskFailure::permanent(
-                    "it contains the value of a secret, which everyone who can see the run could read; give the secret to the step in `env`",
-                ))
+            Ok(Message::Exchange(body)) => {
+                exchange(attempt, &body, secrets).await.and_then(|answer| {
+                    let Answer { page, grants } = answer.ok_or_else(|| {
+                        TaskFailure::infrastructure(
+                            "the run no longer waits for this attempt of its function",
+                        )
+                    })?;
+                    payload.grants.extend(grants);
+                    Ok(json!(page))
+                })
             }
-            Ok(Message::Exchange(body)) => exchange(attempt, &body).await.and_then(|answer| {
-                let Answer { page, grants } = answer.ok_or_else(|| {
-                    TaskFailure::infrastructure(
-                        "the run no longer waits for this attempt of its function",
-                    )
-                })?;
-                payload.grants.extend(grants);
-                Ok(json!(page))
-            }),
             Ok(Message::Store(value)) => store(attempt, value, number).await,
             Ok(Message::Fetch(value)) => fetch(attempt, &mut payload, secrets, value, number).await,
             Err(error) => Err(TaskFailure::permanent(format!(
                 "it is too long or too deep ({error}); pass less data at once"
             ))),
         };
-        let answer = match answer {
-            Err(failure) if failure.0.class == FailureClass::Infrastructure => return Err(failure),
-            other => other.map_err(|it| it.0.message),
-        };
+        let answer = split_refusal(answer)?;
         if socket
             .write_all(format!("{}\n", json!(answer)).as_bytes())
             .await
@@ -135,7 +131,7 @@ pub(super) async fn serve(
     Ok(())
 }
 
-/// Commits posts as one group. If one is refused, the function gets the reason when it repeats them.
+/// Commits posts as one group. Fails if one of them is refused, because the function may already rely on it.
 async fn commit(
     attempt: &Attempt<'_>,
     posts: &mut Vec<Value>,
@@ -144,13 +140,28 @@ async fn commit(
     if posts.is_empty() {
         return Ok(());
     }
-    let body = json!({"request": {"group": std::mem::take(posts)}, "seen": u32::MAX, "wait_ms": 0});
-    if secrets.are_in_value(&body) {
-        return Ok(());
+    let posts = std::mem::take(posts);
+    let refusal = |request: Value| async move {
+        let body = json!({"request": request, "seen": u32::MAX, "wait_ms": 0});
+        split_refusal(exchange(attempt, &body, secrets).await).map(Result::err)
+    };
+    if refusal(json!({"group": posts})).await?.is_some() {
+        for post in posts {
+            if let Some(reason) = refusal(post.clone()).await? {
+                let place = post["start"]["call"]["place"].as_str().unwrap_or_default();
+                let message = format!("cannot make the call{place}: {reason}");
+                return Err(TaskFailure::permanent(secrets.masker().mask(&message)));
+            }
+        }
     }
-    match exchange(attempt, &body).await {
+    Ok(())
+}
+
+/// Separates a failure of the infrastructure from the reason of a refusal, which is the inner error.
+fn split_refusal<T>(result: Result<T, TaskFailure>) -> Result<Result<T, String>, TaskFailure> {
+    match result {
         Err(failure) if failure.0.class == FailureClass::Infrastructure => Err(failure),
-        _ => Ok(()),
+        other => Ok(other.map_err(|it| it.0.message)),
     }
 }
 
@@ -210,15 +221,11 @@ pub(super) async fn report_exception(
     attempt: &Attempt<'_>,
     secrets: &Secrets,
 ) -> Result<(), TaskFailure> {
-    let mut text = String::new();
-    let read = open_file(&attempt.layout.root().join(EXCEPTION)).and_then(|it| {
-        it.take(limits::EXCEPTION_BYTES as u64)
-            .read_to_string(&mut text)
-    });
+    let text = take_text(attempt.layout, EXCEPTION, limits::EXCEPTION_BYTES).unwrap_or_default();
     // Each line has fewer details than the one before.
     let is_public =
         |line: &&str| serde_json::from_str(line).is_ok_and(|it| !secrets.are_in_value(&it));
-    if let Some(line) = text.lines().find(is_public).filter(|_| read.is_ok()) {
+    if let Some(line) = text.lines().find(is_public) {
         let request = Some(Request::Raise(line.to_owned()));
         exchange(
             attempt,
@@ -226,6 +233,7 @@ pub(super) async fn report_exception(
                 request,
                 ..Exchange::default()
             }),
+            secrets,
         )
         .await?;
     }
@@ -234,26 +242,27 @@ pub(super) async fn report_exception(
 
 /// Adds the warning that a Python step has written to its run. The log has it too, so a failure does not count.
 pub(super) async fn report_warning(attempt: &Attempt<'_>, secrets: &Secrets) {
-    let (path, mut text) = (attempt.layout.root().join(WARNING), String::new());
-    let read = open_file(&path).and_then(|it| {
-        it.take(4 * limits::REASON_BYTES as u64)
-            .read_to_string(&mut text)
-    });
-    if read.is_ok_and(|bytes| bytes > 0) {
-        // The next attempt of a warm process has the same folder.
-        let _ = std::fs::remove_file(path);
+    if let Some(text) = take_text(attempt.layout, WARNING, 4 * limits::REASON_BYTES) {
         let body = json!(Exchange {
             request: Some(Request::Warn(text)),
             ..Exchange::default()
         });
-        if !secrets.are_in_value(&body) {
-            let _ = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(exchange(attempt, &body))).await;
-        }
+        let sent = Box::pin(exchange(attempt, &body, secrets));
+        let _ = tokio::time::timeout(REQUEST_TIMEOUT, sent).await;
     }
 }
 
 /// Returns the answer of a coordinator. `None`: the attempt is not the current one of a function.
-async fn exchange(attempt: &Attempt<'_>, body: &Value) -> Result<Option<Answer>, TaskFailure> {
+async fn exchange(
+    attempt: &Attempt<'_>,
+    body: &Value,
+    secrets: &Secrets,
+) -> Result<Option<Answer>, TaskFailure> {
+    if secrets.are_in_value(body) {
+        return Err(TaskFailure::permanent(
+            "it contains the value of a secret, which everyone who can see the run could read; give the secret to the step in `env`",
+        ));
+    }
     let coordinators = attempt.coordinators;
     let path = format!("/v1/tasks/{}/calls", coordinators.task());
     let mut retry = Retry::within(RETRY_FOR, LONGEST_PAUSE);
@@ -264,9 +273,8 @@ async fn exchange(attempt: &Attempt<'_>, body: &Value) -> Result<Option<Answer>,
         let error = match response.await {
             Ok(response) if response.status() == StatusCode::FORBIDDEN => return Ok(None),
             Ok(response) if response.status().is_client_error() => {
-                return Err(TaskFailure::permanent(
-                    response.text().await.unwrap_or_default(),
-                ));
+                let body = response.text().await.unwrap_or_default();
+                return Err(TaskFailure::permanent(reason_in(body)));
             }
             Ok(response) if !response.status().is_success() => short_body(response).await,
             Ok(response) => match response.json().await {
@@ -281,4 +289,15 @@ async fn exchange(attempt: &Attempt<'_>, body: &Value) -> Result<Option<Answer>,
             )));
         }
     }
+}
+
+/// Returns the message in an error of the HTTP API.
+fn reason_in(body: String) -> String {
+    let text = match serde_json::from_str(&body) {
+        Ok(ErrorBody { error }) if error.problems.is_empty() => error.message,
+        Ok(ErrorBody { error }) => error.problems.join("; "),
+        Err(_) => body,
+    };
+    text.trim_start_matches("cannot change the run: ")
+        .to_owned()
 }

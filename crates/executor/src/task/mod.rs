@@ -49,6 +49,7 @@ use meson_core::run::{ResultKey, limits};
 use meson_protocol::moments::Moment;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use meson_protocol::token::ClusterSecret;
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -167,6 +168,7 @@ pub async fn run(
                         gpus: &gpus,
                         workdir: &Workdir::default(),
                         moments: &moments,
+                        abandoned: &Notify::new(),
                     };
                     moments.end(Box::pin(attempt.run(&mut stop)).await).await
                 }
@@ -254,6 +256,8 @@ struct Attempt<'a> {
     gpus: &'a Claim,
     workdir: &'a Workdir,
     moments: &'a Moments,
+    /// Kills the process, whose attempt has already failed.
+    abandoned: &'a Notify,
 }
 
 impl Attempt<'_> {
@@ -471,10 +475,15 @@ impl Attempt<'_> {
         let Some(listener) = calls::listen(self)? else {
             return step.await;
         };
-        tokio::select! {
-            result = &mut step => result,
-            served = Box::pin(calls::serve(self, listener, secrets)) => served.and(step.await),
+        let failure = tokio::select! {
+            result = &mut step => return result,
+            Err(failure) = Box::pin(calls::serve(self, listener, secrets)) => failure,
+        };
+        if timeout(calls::EXIT_WITHIN, &mut step).await.is_err() {
+            self.abandoned.notify_one();
+            let _ = step.await;
         }
+        Err(failure)
     }
 
     /// Reports long downloads and uploads until the handle is dropped.

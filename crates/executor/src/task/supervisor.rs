@@ -80,6 +80,10 @@ impl<'a> Supervisor<'a> {
                     self.terminate(process, grace).await;
                     return Err(EndCause::Stopped);
                 }
+                () = self.attempt.abandoned.notified() => {
+                    self.terminate(process, Duration::ZERO).await;
+                    return Err(EndCause::Stopped);
+                }
                 () = &mut limit => {
                     self.terminate(process, DEFAULT_GRACE).await;
                     return Err(EndCause::TimedOut);

@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, NoReturn
 
-from .. import MesonError
 from ..steps import RESULT
 from ..values import writer
 from .journal import CallId, Journal
@@ -33,10 +32,8 @@ def stop() -> NoReturn:
 
 
 class Exchange:
-    def __init__(
-        self, link: Link, journal: Journal, receive: Callable[[CallId], None], refuse: Callable[[str], NoReturn]
-    ) -> None:
-        self._link, self._journal, self._receive, self._refuse = link, journal, receive, refuse
+    def __init__(self, link: Link, journal: Journal, receive: Callable[[CallId], None]) -> None:
+        self._link, self._journal, self._receive = link, journal, receive
         # The clock of the leader at the last answer. 0: the cluster has no turns.
         self.read_at = 0
         self.is_continued = False
@@ -64,16 +61,13 @@ class Exchange:
         self._link.ask("post", {"start": self.posted[-1]}, has_answer=False)
 
     def _confirm(self) -> None:
-        """Waits for the posted starts, and repeats those that were not committed."""
+        """Waits for the posted starts. If one of them is refused, the executor ends the attempt."""
         posted, self.posted = self.posted, []
         if posted:
             self.ask()
-        for start in posted:
-            try:
-                if start["number"] >= len(self._journal.calls):
-                    self.commit({"start": start})
-            except MesonError as error:
-                self._refuse(f"cannot make the call{start['call']['place']}: {error}")
+            if posted[-1]["number"] >= len(self._journal.calls):
+                # See `commit`.
+                leave(1)
 
     def flush(self, moments: Sequence[object], wait: float = 0) -> None:
         """Commits the moments, and then the starts and the cancellations that follow from them."""

@@ -45,13 +45,5 @@ class Link:
             # The executor knows the reason. After an exception of a signal handler, the next answer would be wrong.
             leave(1)
         if "Err" in answer:
-            raise MesonError(_reason(answer["Err"]))
+            raise MesonError(answer["Err"])
         return answer["Ok"]
-
-
-def _reason(text: str) -> str:
-    """Returns the message in an error of the HTTP API."""
-    with suppress(ValueError, KeyError, TypeError):
-        error = json.loads(text)["error"]
-        text = "; ".join(error.get("problems") or [error["message"]])
-    return text.removeprefix("cannot change the run: ")

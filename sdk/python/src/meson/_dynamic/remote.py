@@ -97,7 +97,7 @@ class Remote(Caller):
         self._held: deque[_Unsent] = deque()
         self.is_cancelled = False
         self._warnings: set[str] = set()
-        self._exchange = Exchange(self._link, self._journal, self._receive, self.refuse)
+        self._exchange = Exchange(self._link, self._journal, self._receive)
         self._exchange.ask()
         self.has_old_rules = self._journal.has_old_rules or not self._exchange.read_at
         self._timeline = Timeline(self, self._journal)
