@@ -39,16 +39,16 @@ const LONG: Duration = Duration::from_secs(1200);
 pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let gigabytes = |count: f64| (count * 1e9 * plan.work) as u64;
     array(table, gigabytes(1.0), plan.rounds.max(3))?;
-    transfers(table, "one file of 4 GB", (1, gigabytes(4.0)), plan.rounds)?;
-    transfers(
-        table,
-        "20,000 files of 10 kB",
-        ((20_000.0 * plan.work) as u64, 10_000),
-        plan.rounds,
-    )?;
     changed_folder(table, gigabytes(2.0))?;
     cached(table, gigabytes(4.0))?;
     memory(table, [gigabytes(1.0), gigabytes(10.0)])
+}
+
+pub(crate) fn measure_transfers(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+    let scaled = |amount: f64| (amount * plan.work) as u64;
+    transfers(table, "one file of 4 GB", (1, scaled(4e9)), plan.rounds)?;
+    let small = (scaled(20_000.0), 10_000);
+    transfers(table, "20,000 files of 10 kB", small, plan.rounds)
 }
 
 /// Measures without the pending writes of earlier work.

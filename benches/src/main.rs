@@ -62,7 +62,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 32] = [
+const PARTS: [&str; 33] = [
     "matching",
     "offers",
     "scale",
@@ -75,6 +75,7 @@ const PARTS: [&str; 32] = [
     "functions",
     "graphs",
     "data",
+    "transfers",
     "project",
     "batches",
     "training",
@@ -285,6 +286,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "functions" => functions::measure(table)?,
         "graphs" => graphs::measure(table, options.graphs.as_deref())?,
         "data" => data::measure(table, plan)?,
+        "transfers" => data::measure_transfers(table, plan)?,
         "project" => project::measure(table, plan)?,
         "chaos" => chaos::measure(table, plan)?,
         "batches" => batches::measure(table, plan)?,

@@ -52,13 +52,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     web::build()?;
     setup::debian(&[setup::BROWSER])?;
     let mut build = cargo();
-    build.args([
-        "build",
-        "--quiet",
-        "--profile=dist",
-        "--workspace",
-        "--bins",
-    ]);
+    build.args(["build", "--quiet", "--profile=dist", "--workspace"]);
+    // With this profile, each further program would take minutes to link.
+    let measured = [&releases::PROGRAMS[..], &["minimesos"]].concat();
+    for name in measured.iter().chain(&["bench"]) {
+        build.args(["--bin", name]);
+    }
     shell::run(&mut build)?;
     let mut bench = program(target("dist").join("bench"));
     // Kubernetes is large, and few parts use it.
@@ -112,14 +111,15 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         setup::venv(&python, &["dbos==3.9.0", "prefect==3.9.8"])?;
         bench.env("MESON_PEERS", python.join("bin/python"));
     }
-    if !selects || names("data") {
+    if !selects || names("data") || names("transfers") {
         let peers = setup::conda(
             "transfers",
             &["rclone", "s5cmd", "python=3.12", "numpy"],
             "s5cmd",
         )?;
         let found = setup::seaweedfs()?.zip(peers);
-        let (seaweedfs, peers) = found.context("the part `data` needs micromamba")?;
+        let (seaweedfs, peers) =
+            found.context("the parts `data` and `transfers` need micromamba")?;
         let path = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths(
             std::iter::once(peers.clone()).chain(std::env::split_paths(&path)),
@@ -133,8 +133,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     while let Some(argument) = arguments.next() {
         bench.arg(argument);
         if argument == "--previous" && arguments.peek().is_none_or(|it| it.starts_with('-')) {
-            let programs = [&releases::PROGRAMS[..], &["minimesos"]].concat();
-            bench.arg(releases::previous(&programs, true)?);
+            bench.arg(releases::previous(&measured, true)?);
         }
     }
     shell::run(&mut bench)
