@@ -267,7 +267,7 @@ impl Scenario {
                 "SIGKILL for a follower, which is started again after 100,000 missed events: it catches up while the others continue"
             }
             Self::PurgedAbsence => "the same with short logs: it catches up from snapshots",
-            Self::Mixed => "any of these in turn: no fault has an effect on the next one",
+            Self::Mixed => "different short faults in turn: no fault has an effect on the next one",
             Self::Regions => {
                 "a region is cut off, killed, or loses its pools: \
                  its global runs go on elsewhere, steps with several regions run in another one, the rest waits"
