@@ -257,6 +257,12 @@ fn retire_eu(site: &mut Site, apply: &str, cancel: &str) -> String {
     site.start_node(driver);
     site.until(&format!("MESON_URL={} {apply}", site.urls[&3]), "shape");
     site.run("grep -r held-file store-us");
+    let there = format!("MESON_URL={}", site.urls[&3]);
+    site.until(&format!("{there} {status}"), "eu (retired, up)");
+    site.prints(
+        &format!("{there} {apply} --dry-run 2>&1"),
+        "must move: held",
+    );
     held
 }
 

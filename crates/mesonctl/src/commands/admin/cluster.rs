@@ -102,10 +102,13 @@ pub(crate) async fn run(
     };
     match command {
         ClusterCommand::Status => {
-            let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+            let mut cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
             let pools = pool::list(client).await?;
             let mut all = serde_json::to_value(&cluster).unwrap_or_default();
             all["pools"] = serde_json::to_value(&pools).unwrap_or_default();
+            if !json {
+                shape::mark_retired(client, &mut cluster.stores).await;
+            }
             return show::print(json, &all, |_| {
                 format!(
                     "{}{}\n\n{}",

@@ -7,7 +7,7 @@ use meson_artifacts::StoreConfig;
 use meson_core::definition::Replication;
 use meson_protocol::api::{
     ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlaces, ShapePlan, ShapePool,
-    ShapeProgress, ShapeView,
+    ShapeProgress, ShapeView, StoreView,
 };
 use meson_protocol::survival;
 use serde::{Deserialize, Serialize};
@@ -166,6 +166,24 @@ pub(crate) async fn print(client: &Client, json: bool) -> Result<(), Failure> {
     })
 }
 
+/// Adds to the state of each store whether it is retired. Without a quick answer, the states stay as they are.
+pub(crate) async fn mark_retired(client: &Client, stores: &mut [StoreView]) {
+    if stores.len() > 1
+        && let Some(ShapeView {
+            places: Some(open),
+            change: None,
+            ..
+        }) = client.try_get(PATH, Duration::from_secs(1)).await
+    {
+        for store in stores
+            .iter_mut()
+            .filter(|it| !open.stores.contains(&it.region))
+        {
+            store.state = format!("retired, {}", store.state);
+        }
+    }
+}
+
 /// Returns the present move of a change, with its number.
 pub(crate) fn step(change: &ShapeProgress) -> String {
     format!("[{}/{}] {}", change.done + 1, change.moves, change.current)
@@ -202,14 +220,20 @@ pub(crate) async fn apply(
     for warning in &plan.warnings {
         eprintln!("warning: {warning}");
     }
-    if !plan.must_move.is_empty() {
+    let must_move = plan.must_move.join(", ");
+    if !must_move.is_empty() {
         eprintln!(
-            "warning: these workflows must move: {}; deploy them again with the `region` or `pool` of an open pool",
-            plan.must_move.join(", ")
+            "warning: these workflows must move: {must_move}; deploy them again with the `region` or `pool` of an open pool"
         );
     }
     if let Some(change) = plan.change.filter(|_| waits) {
+        eprintln!("the progress leaves out quick moves");
         follow(client, change).await?;
+        if !must_move.is_empty() {
+            eprintln!(
+                "warning: unless you have moved them, these workflows now start no run: {must_move}; --dry-run checks them again"
+            );
+        }
     }
     show::print(json, &plan, |plan| match plan.change {
         None if plan.moves.is_empty() => "the cluster has this shape already".to_owned(),
