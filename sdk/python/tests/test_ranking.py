@@ -52,6 +52,7 @@ def test_runs_are_ranked_by_best_and_last_values(project):
     for column in ("train.twice", "val/loss.min"):
         assert ranking("--lowest", column) == list(table[column].sort_values(kind="stable").index)
     assert table["train.twice"].idxmin() == one
+    assert ranking("--highest", "twice") == [diverged, cached, two, one]
     assert ranking("--lowest", "train.state (result)")[0] == diverged
     runs = meson.list_runs("ranked", where="params.rate != 2", limit=1)
     assert (runs[0].params, runs[0].logs("train")) == ({"rate": 3, "note": "same"}, "rate 3\n")

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::api::client::Client;
+use crate::api::paths::run_path;
 use crate::commands::runs::results::{self, flat};
 use crate::commands::runs::{self, RunFilter};
 use crate::failure::Failure;
@@ -96,7 +97,7 @@ impl Row {
 
     async fn read_results(&mut self, client: &Client) -> Result<(), Failure> {
         match client
-            .get::<RunDetail>(&format!("/v1/runs/{}", self.run.id), &[])
+            .get::<RunDetail>(&run_path(self.run.id.as_str())?, &[])
             .await
         {
             // The run may have been deleted since the list was read.
@@ -155,6 +156,7 @@ impl Ranking {
             if items.iter().all(|it| it.logged(metric).is_empty()) {
                 let reads = futures::stream::iter(&mut items).map(|it| it.read_results(client));
                 reads.buffered(PARALLEL).try_collect::<()>().await?;
+                add_short_name(&mut items, metric);
             }
             self.sort(&mut items, metric)?;
         }
@@ -267,6 +269,22 @@ impl Ranking {
             table.add_row(cells);
         }
         table.to_string()
+    }
+}
+
+/// Lets a name like `r2` stand for `evaluate.r2`, if it has no other meaning in these runs.
+fn add_short_name(rows: &mut [Row], name: &str) {
+    let all = rows.iter().flat_map(|it| it.results.keys());
+    let fits = |full: &&String| full.split_once('.').is_some_and(|it| it.1 == name);
+    let found = Vec::from_iter(BTreeSet::from_iter(all.filter(fits).cloned()));
+    if let [full] = &found[..]
+        && rows.iter().all(|it| it.named(name).is_empty())
+    {
+        eprintln!("note: {name} means {full}");
+        for row in rows {
+            let value = row.results.get(full).copied();
+            row.results.extend(value.map(|it| (name.to_owned(), it)));
+        }
     }
 }
 
