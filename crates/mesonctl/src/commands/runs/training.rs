@@ -1,17 +1,22 @@
 //! `mesonctl metrics` and `mesonctl cost`.
 
-use meson_core::run::view::{RunCost, StepCost};
+use std::collections::BTreeSet;
+
+use meson_core::run::view::{IterationPage, RunCost, StepCost};
 use meson_protocol::api::{CurveView, RunCurves, RunDetail};
 
 use crate::api::client::Client;
 use crate::api::paths::segment;
+use crate::commands::runs::results::flat;
 use crate::failure::Failure;
 use crate::output::show;
-use crate::output::values::digits;
+use crate::output::values::{digits, outputs};
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// The number of bars in a curve.
 const WIDTH: usize = 16;
+/// The parameters are those of the first iterations of a step, at most this many.
+const ITERATIONS: usize = 1_000;
 
 #[derive(clap::Args)]
 pub(crate) struct MetricsArgs {
@@ -46,7 +51,38 @@ pub(crate) async fn metrics(
     if let Some(missing) = &found.missing {
         eprintln!("warning: {missing}");
     }
-    show::print(json, &found, curves)
+    let variables = match json {
+        true => String::new(),
+        false => variables(client, &path, &found).await?,
+    };
+    show::print(json, &found, |it| curves(it) + &variables)
+}
+
+/// Returns a table with the loop variables of the iterations that have curves, such as the parameters of trials.
+async fn variables(client: &Client, run: &str, found: &RunCurves) -> Result<String, Failure> {
+    let in_loops = found.curves.iter().filter(|it| !it.iteration.is_empty());
+    let shown = BTreeSet::from_iter(in_loops.map(|it| (&it.step, &it.iteration)));
+    let mut rows = Vec::new();
+    for step in BTreeSet::from_iter(shown.iter().map(|it| it.0)) {
+        let path = format!("{run}/steps/{}/iterations", segment(step)?);
+        let page: IterationPage = client
+            .get(&path, &[("limit", ITERATIONS.to_string())])
+            .await?;
+        for it in &page.items {
+            if !it.items.is_empty() && shown.contains(&(step, &it.iteration)) {
+                rows.push([
+                    format!("{step}[{}]", it.iteration),
+                    outputs(&flat(&it.items), false),
+                ]);
+            }
+        }
+    }
+    if rows.is_empty() {
+        return Ok(String::new());
+    }
+    let mut table = show::table(&["STEP", "PARAMETERS"]);
+    table.add_rows(rows);
+    Ok(format!("\n\n{table}"))
 }
 
 pub(crate) async fn cost(client: &Client, run: &str, json: bool) -> Result<(), Failure> {
