@@ -44,7 +44,7 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
     }
     let id = run_names::resolve(client, &args.run).await?;
     let RunDetail { run, .. } = client.get(&run_path(&id)?, &[]).await?;
-    let mut found = Vec::new();
+    let (mut found, mut object) = (Vec::new(), None);
     for view in &run.steps {
         let name = &view.name;
         if (args.step.as_ref()).map_or(!name.starts_with(PACKAGES), |it| it == name) {
@@ -53,6 +53,9 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
                 None => view.outputs.clone(),
             };
             for (output, value) in outputs {
+                if value.get("$python").is_some() && args.iteration.is_none() {
+                    object = Some(loading(&run.id, name, &output));
+                }
                 let file = ArtifactRef::from_value(&value).filter(|it| it.as_part().is_none());
                 let file = file.filter(|_| args.output.as_ref().is_none_or(|it| *it == output));
                 found.extend(file.map(|file| (name, output, file)));
@@ -80,6 +83,9 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
             .iter()
             .map(|(step, output, _)| format!("\n  {step} --output {output}"));
         return Err(Failure::input(match found.is_empty() {
+            true if let Some(code) = object => format!(
+                "cannot find a file in these outputs of run {id}, but one is a Python object; to load it: {code}"
+            ),
             true => format!(
                 "cannot find a file in these outputs of run {id}: no step has ended with one; see \
                  `mesonctl status {id}`, and for a step in a loop, add its name and --iteration"
@@ -94,7 +100,10 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
         Some(target) => target,
         None => {
             let mut name = id.to_string();
-            for part in [args.step, args.iteration, args.output].iter().flatten() {
+            for part in [&args.step, &args.iteration, &args.output]
+                .into_iter()
+                .flatten()
+            {
                 name = format!("{name}.{}", valid_name(part)?);
             }
             default_target(&name)?
@@ -114,6 +123,9 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
         let route = format!("/v1/files/{}", blob.digest);
         artifacts::save(client, (&route, Vec::new()), &what, &blob, None, &target).await?;
         remove_list_of_changes(&file.name, &target);
+        if args.iteration.is_none() {
+            note_value(&file.name, &loading(id, step, &output));
+        }
     }
     println!("{}", target.display());
     Ok(())
@@ -130,7 +142,23 @@ async fn of_alias(client: &Client, name: String, to: Option<PathBuf>) -> Result<
     let target = to.map_or_else(|| default_target(&name), Ok)?;
     artifacts::fetch(client, &named, &version, Some(target.clone()), None).await?;
     remove_list_of_changes(&version.file, &target);
+    note_value(&version.file, &format!("meson.alias({:?})", named.name));
     Ok(())
+}
+
+/// Returns the Python that loads an output.
+fn loading(run: &str, step: &str, output: &str) -> String {
+    format!("meson.Run({run:?})[{step:?}].outputs[{output:?}]")
+}
+
+/// Says how to load a file that has Meson's own format for Python values. See `_values/forms.py`.
+fn note_value(file: &str, code: &str) {
+    if [".value", ".value.json", ".value.pickle"]
+        .iter()
+        .any(|it| file.ends_with(it))
+    {
+        eprintln!("this is a stored Python value; to load it: {code}");
+    }
 }
 
 fn remove_list_of_changes(name: &str, download: &Path) {
