@@ -1,10 +1,28 @@
 """What `mesonctl` and the client in Python print about files and runs."""
 
+import json
 import re
 
 import pytest
 
 import meson
+
+FLOW = """
+import collections, meson
+
+@meson.step
+def fit(rate):
+    meson.log(step=0, loss=rate)
+
+@meson.step
+def make(size):
+    return collections.deque(range(size * 100_000))
+
+@meson.workflow
+def tried(size: int = 1):
+    fit.search({"rate": [7, 4]}, minimize="loss", trials=3)
+    make(size)
+"""
 
 
 @pytest.mark.parametrize(
@@ -49,3 +67,57 @@ def test_logs_are_in_order_and_messages_are_plain(project, monkeypatch):
     assert run.id in project.start("mesonctl", "run", "list").stdout
     assert f"run {run.id} failed" in project.error("mesonctl", "retry", run.id, "--wait")
     assert run.logs("end").count("purple") == 2
+
+
+def test_warning_comes_before_the_code_of_a_script_and_an_imported_workflow_runs(project):
+    project.write({"train.py": "print('epoch 1')", "flow.py": FLOW, "other.py": "from flow import tried; print(1)"})
+    printed = project.error("mesonctl", "run", "train.py")
+    assert printed.index("mesonctl run -- python3 train.py") < printed.index("epoch 1")
+    project.run("mesonctl", "check", "other.py")
+
+
+def test_trials_values_and_changed_defaults_are_explained(project):
+    project.write({"flow.py": FLOW})
+    run = project.start("mesonctl", "run", "flow.py", "--wait", "-p", "size=3").stdout.split()[0]
+    metrics = project.start("mesonctl", "metrics", run).stdout
+    rates = re.findall(r"fit\[(\d)\] +rate=(\d)", metrics)
+    assert len(rates) == 3 and rates == re.findall(r"fit\[(\d)\] +loss +\S+ +(\d)", metrics)
+    project.run("mesonctl", "alias", "set", "queue@best", run, "--step=make")
+    for named in ([run, "make"], ["queue@best"]):
+        code = project.start("mesonctl", "fetch", *named).stderr.split("to load it: ")[1]
+        assert project.run("python", "-c", f"import meson; print(len({code}))") == "300000"
+
+    submit = f"from flow import tried; tried.with_options(from_run={run!r}).submit"
+    again = ["mesonctl", "run", "flow.py", "--from", run]
+    for command in (again, ["python", "-c", submit + "()"]):
+        assert f"size=1 is the default; run {run} had size=3" in project.start(*command).stderr
+    for command in ([*again, "-p", "size=1"], ["python", "-c", submit + "(size=1)"]):
+        done = project.start(*command)
+        assert done.returncode == 0 and "default" not in done.stderr
+
+
+def test_run_of_a_workflow_has_its_git_commit(project):
+    flow = "import meson\n@meson.workflow\ndef tagged():\n    meson.command('true', name='only')"
+    project.write({"flow.py": flow, ".gitignore": "__pycache__"})
+    commit = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "commit", "--allow-empty", "-m", "next"]
+
+    def submit(tags, key=None):
+        flags = [f"--tag={name}={it}" for name, it in tags.items()] + ([f"--key={key}-1"] if key else [])
+        code = f"from flow import tagged; print(tagged.with_options(tags={tags}, key={key!r}).submit().id)"
+        runs = [project.run("mesonctl", "run", "flow.py", *flags), project.run("python", "-c", code)]
+        one, other = (json.loads(project.start("mesonctl", "status", it, "--json").stdout)["tags"] for it in runs)
+        assert one == other
+        return one, runs
+
+    own, many = {"team": "ads"}, {f"t{it}": "x" for it in range(31)}
+    project.run("git", "init")
+    project.run("git", "add", ".")
+    assert submit(own)[0] == own
+    project.run(*commit)
+    assert submit(own)[0] == {**own, "git_commit": project.run("git", "rev-parse", "HEAD"), "git_dirty": "false"}
+    assert submit(many)[0] == many
+    keyed = submit(own, "nightly")
+    project.run(*commit)
+    assert submit(own, "nightly") == keyed
+    project.write({"new.txt": ""})
+    assert submit(own)[0]["git_dirty"] == "true"

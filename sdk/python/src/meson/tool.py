@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import MesonError
 from ._client.terminal import plain
-from ._shipping import frozen, local_packages
+from ._shipping import frozen, local_packages, revision
 from ._shipping.code import describe
 from ._shipping.project import Project
 from .bundle import Bundle
@@ -73,6 +73,7 @@ def _compile(request: dict[str, Any], folder: str) -> dict[str, Any]:
         answer, bundle = _command(request["script"], folder)
     else:
         answer, bundle = _python_file(request, folder) if "file" in request else _language_file(request)
+        answer["tags"] = revision.tags(bundle.root)
     return {**answer, "files": sorted(bundle.files), "bundle": _content(bundle, folder)}
 
 
@@ -166,17 +167,35 @@ def _import(file: str) -> Any:
     # `submit()` at the top level of the file is then refused.
     os.environ["MESON_TASK"] = "mesonctl"
     path = os.path.abspath(file)
+    with open(path, "rb") as opened:
+        source = opened.read()
+    # Such a file can still import a workflow, so it is not refused.
+    if b"workflow" not in source and _has_work_at_top_level(source):
+        risk = "its top-level code now runs here, in case it imports one"
+        warnings.warn(
+            f"{file} has no @workflow, and {risk}; otherwise press Ctrl-C, and {_as_script(file)}", stacklevel=1
+        )
     try:
         return load(path, module_name(path))
     except (Exception, SystemExit) as error:
         if problem := _acts_as_script(error):
             remedy = f'{_as_script(file)}, or move that code below `if __name__ == "__main__":`'
             raise MesonError(f"cannot import {file} as a workflow: {problem}; {remedy}") from None
-        with open(path, "rb") as source:
-            if isinstance(error, (MesonError, SystemExit)) or b"workflow" in source.read():
-                raise
+        if isinstance(error, (MesonError, SystemExit)) or b"workflow" in source:
+            raise
         report = _traceback(error, f"compile {file}")
         raise MesonError(f"{report}\nhelp: if {file} has no workflow, {_as_script(file)}") from None
+
+
+def _has_work_at_top_level(source: bytes) -> bool:
+    import ast
+
+    try:
+        statements = ast.parse(source).body
+    except (SyntaxError, ValueError):
+        return False
+    loops = (ast.For, ast.While, ast.With)
+    return any(isinstance(it, loops) or isinstance(getattr(it, "value", None), ast.Call) for it in statements)
 
 
 def _acts_as_script(error: BaseException) -> str | None:

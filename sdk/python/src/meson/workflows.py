@@ -124,6 +124,7 @@ class Workflow:
     def submit(self, /, **params: object) -> Run:
         """Starts a run on the cluster. `mesonctl` and this function use the same address and token."""
         from ._client import run_names, takeover
+        from ._shipping import revision
         from .client import Client
         from .runs import Run
 
@@ -140,6 +141,7 @@ class Workflow:
         }
         request = {"definition": definition, "params": {**compiled.nulls, **compiled.params}, **self._run}
         request["code"] = compiled.code
+        revision.add_to(request, compiled.bundle.root)
         if "from" in request:
             request["from"] = run_names.resolve(client, request["from"], self.name)
         shell = compiled.upload(client, request)
@@ -150,7 +152,7 @@ class Workflow:
         if "key" in request:
             shell.give_to_run(run.id)
         if "from" in request:
-            takeover.show_start(client, run.id)
+            takeover.show_start(client, run.id, request["from"], params)
         return run
 
     def deploy(self, note: str = "", *, params: dict[str, object] | None = None) -> str:

@@ -1,15 +1,20 @@
 //! `mesonctl run --from`: continues the work of an earlier run with new code.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use meson_core::run::RunCode;
+use meson_core::text::without_middle;
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, RunDetail, SubmitRun};
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::run_names::resolve_in;
 use crate::api::client::Client;
 use crate::failure::Failure;
+use crate::output::values;
 
 /// A submission waits this long for the first step that has to run.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -81,15 +86,43 @@ impl FromArgs {
 }
 
 /// Prints the decisions of a new run, up to the first step that has to run.
-pub(crate) async fn print_start(client: &Client, run: &str) {
+pub(crate) async fn print_start(client: &Client, run: &str, request: &SubmitRun) {
     let (path, start) = (format!("/v1/runs/{run}"), Instant::now());
     while let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
         let has_task =
             !detail.taken_over.is_empty() && detail.live.iter().any(|it| it.host.is_some());
         if has_task || detail.run.finished_at.is_some() || start.elapsed() >= PATIENCE {
-            return detail.taken_over.iter().for_each(|it| eprintln!("{it}"));
+            print_new(&detail.taken_over);
+            return note_defaults(client, &detail, request).await;
         }
         sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Prints the decisions that this command has not printed yet. It must follow only one run.
+pub(crate) fn print_new(lines: &[String]) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    for line in lines.iter().filter(|it| printed.insert((*it).clone())) {
+        eprintln!("{line}");
+    }
+}
+
+/// Names the parameters that differ from those of the earlier run, although the request has no value for them.
+async fn note_defaults(client: &Client, detail: &RunDetail, request: &SubmitRun) {
+    let Some(from) = &request.from else { return };
+    let path = format!("/v1/runs/{from}");
+    let earlier = client.try_get::<RunDetail>(&path, PATIENCE).await;
+    for (name, old) in earlier.iter().flat_map(|it| it.run.params.iter()) {
+        if request.params.get(name).is_none_or(Value::is_null)
+            && let Some(new) = detail.run.params.get(name).filter(|it| *it != old)
+        {
+            let [new, old] =
+                [new, old].map(|it| without_middle(&values::text(it, true), 200).to_string());
+            eprintln!(
+                "note: {name}={new} is the default; run {from} had {name}={old}; pass that with --param to keep it"
+            );
+        }
     }
 }
 

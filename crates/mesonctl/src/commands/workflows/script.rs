@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::api::client::Client;
 use crate::api::paths::{run_path, workflow_path};
 use crate::commands::runs::logs::{self, LogFilter};
+use crate::commands::runs::takeover::print_new;
 use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Arguments;
 use crate::commands::workflows::compile::python;
@@ -126,16 +127,15 @@ pub(crate) async fn run(
 /// Prints the log until the run ends, and then its result. Only the log goes to the standard output.
 async fn follow(client: &Client, id: &str, ignored: &[String]) -> Result<(), Failure> {
     let all = LogFilter::default();
-    let mut shown = Vec::new();
     let mut log = Box::pin(logs::follow(client, id, &all));
     tokio::select! {
         printed = &mut log => printed?,
-        _ = print_taken_over(client, id, &mut shown) => log.await?,
+        _ = print_taken_over(client, id) => log.await?,
     }
     let RunDetail {
         run, taken_over, ..
     } = client.waiting_for(id).get(&run_path(id)?, &[]).await?;
-    print_new(taken_over, &mut shown);
+    print_new(&taken_over);
     let has_files = run
         .steps
         .iter()
@@ -186,21 +186,10 @@ fn unsent(ignored: &[String], error: &str) -> Option<String> {
 }
 
 /// Prints what the run has taken over from an earlier one.
-async fn print_taken_over(
-    client: &Client,
-    id: &str,
-    shown: &mut Vec<String>,
-) -> Result<(), Failure> {
+async fn print_taken_over(client: &Client, id: &str) -> Result<(), Failure> {
     tokio::time::sleep(PATIENCE).await;
     let path = run_path(id)?;
     let detail: RunDetail = client.get(&path, &[]).await?;
-    print_new(detail.taken_over, shown);
+    print_new(&detail.taken_over);
     Ok(())
-}
-
-fn print_new(lines: Vec<String>, shown: &mut Vec<String>) {
-    for line in lines.iter().filter(|it| !shown.contains(it)) {
-        eprintln!("{line}");
-    }
-    *shown = lines;
 }

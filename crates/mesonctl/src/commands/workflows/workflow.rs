@@ -14,7 +14,7 @@ use crate::api::client::Client;
 use crate::api::paths::workflow_path;
 use crate::api::transfers::place_of;
 use crate::commands::runs::gates::parameter;
-use crate::commands::runs::takeover::FromArgs;
+use crate::commands::runs::takeover::{self, FromArgs};
 use crate::commands::runs::watch;
 use crate::commands::workflows::compile::arguments::{Arguments, Params};
 use crate::commands::workflows::compile::{Workflow, compile, python_file, warn};
@@ -22,6 +22,9 @@ use crate::commands::workflows::registry;
 use crate::commands::workflows::shell::Shell;
 use crate::failure::Failure;
 use crate::output::{plain, show, terminal};
+
+/// See `MAX_TAGS` in crates/engine/src/service/runs.rs.
+const MAX_TAGS: usize = 32;
 
 #[derive(clap::Args)]
 pub(crate) struct CheckArgs {
@@ -70,6 +73,18 @@ pub(crate) struct SubmitOptions {
     /// Steps before which the run pauses.
     pub(crate) pause_before: Vec<String>,
     pub(crate) from: FromArgs,
+}
+
+impl SubmitOptions {
+    /// Adds the tags of a project if they fit. A run with a key gets none, because it may be submitted again after a commit.
+    fn tags_with(&self, project: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let mut both = project.clone();
+        both.extend(self.tags.clone());
+        match self.key.is_none() && both.len() <= MAX_TAGS {
+            true => both,
+            false => self.tags.clone(),
+        }
+    }
 }
 
 /// Compiles a file, and reads the values of its parameters.
@@ -221,12 +236,13 @@ pub(crate) async fn send(
     }
     let uploaded = compiled.upload(client, &place_of(definition)).await?;
     arguments.upload(client, definition).await?;
+    let tags = options.tags_with(&compiled.tags);
     let mut request = SubmitRun {
         id,
         params: arguments.values,
         bundle: uploaded.bundle,
         force: options.force,
-        tags: options.tags.clone(),
+        tags,
         key: options.key.clone(),
         pause_before: options.pause_before.clone(),
         ..SubmitRun::new(
@@ -242,7 +258,7 @@ pub(crate) async fn send(
         shell.give(Receiver::Run(&accepted.id))?;
     }
     if request.from.is_some() && !options.json {
-        crate::commands::runs::takeover::print_start(client, accepted.id.as_str()).await;
+        takeover::print_start(client, accepted.id.as_str(), &request).await;
     }
     Ok(accepted)
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Container
 from contextlib import suppress
 from typing import Any
 
@@ -25,14 +26,18 @@ def show(view: dict[str, Any]) -> None:
             print(plain(line), file=sys.stderr, flush=True)
 
 
-def show_start(client: Client, run: str) -> None:
-    """Prints the decisions up to the first step that has to run."""
+def show_start(client: Client, run: str, earlier: str, given: Container[str]) -> None:
+    """Prints the decisions up to the first step that has to run, and the parameters that have returned to a default."""
     end = time.monotonic() + _PATIENCE
     # The run exists, so its submission must not fail.
     with suppress(MesonError):
         while not _is_settled(view := client.get(path("runs", run))) and time.monotonic() < end:
             time.sleep(0.05)
         show(view)
+        for name, old in client.get(path("runs", earlier))["params"].items():
+            if name not in given and (new := view["params"].get(name, old)) != old:
+                note = f"note: {name}={new!r:.60} is the default; run {earlier} had {name}={old!r:.60}"
+                print(plain(f"{note}; pass that to keep it"), file=sys.stderr, flush=True)
 
 
 def _is_settled(view: dict[str, Any]) -> bool:

@@ -7,7 +7,6 @@ import math
 import os
 import re
 import shlex
-from contextlib import suppress
 from typing import Any
 
 from .. import MesonError
@@ -16,7 +15,8 @@ from .._graph.aliases import promote
 from .._graph.compiler import Compiled
 from .._graph.scripts import SEARCH, Script
 from .._graph.templates import literal
-from .._shipping.ignored import Rules, git, is_versioned
+from .._shipping import revision
+from .._shipping.ignored import Rules
 from ..options import cron, gang, secret
 from ..placeholders import Place, at_line
 from ..workflows import Workflow
@@ -66,13 +66,7 @@ def tags(command: list[str]) -> dict[str, str]:
     found = {"command": shlex.join(command)}
     if len(encoded := found["command"].encode()) > _MAX_TAG_BYTES:
         found["command"] = encoded[: _MAX_TAG_BYTES - 3].decode(errors="ignore") + "..."
-    # A new repository has no commit.
-    with suppress(MesonError):
-        if is_versioned("."):
-            found.update(git_commit=git(".", "rev-parse", "--verify", "HEAD").strip(), git_dirty="true")
-            if not git(".", "--no-optional-locks", "status", "--porcelain", "--untracked-files=normal", "."):
-                found["git_dirty"] = "false"
-    return found
+    return {**found, **revision.tags(".")}
 
 
 def unsent(request: dict[str, Any]) -> list[str]:

@@ -37,6 +37,8 @@ pub(crate) struct Workflow {
     pub(crate) params: BTreeMap<String, Value>,
     /// See [`Answer::frozen`].
     pub(crate) frozen: Option<String>,
+    /// See [`Answer::tags`].
+    pub(crate) tags: BTreeMap<String, String>,
     source: Source,
 }
 
@@ -112,6 +114,7 @@ pub(crate) async fn compile(
         warnings: compiled.warnings,
         params: BTreeMap::new(),
         frozen: None,
+        tags: BTreeMap::new(),
         source: Source::Folder(folder.to_owned()),
     })
 }
@@ -140,6 +143,7 @@ pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
         warnings: Vec::new(),
         params: answer.params,
         frozen: answer.frozen,
+        tags: answer.tags,
         source: Source::Packed {
             bundle: answer.bundle,
             uploads: answer.uploads,

@@ -56,7 +56,7 @@ pub(crate) struct Answer {
     /// A warning for a deployment, which names the data that it stores.
     #[serde(default)]
     pub(crate) frozen: Option<String>,
-    /// Tags for the run of a command, such as its git commit.
+    /// Tags for the run, such as its git commit.
     #[serde(default)]
     pub(crate) tags: BTreeMap<String, String>,
 }
