@@ -199,3 +199,23 @@ def test_version_keeps_its_code_beside_newer_code(project):
     project.write({"use.py": code})
     assert project.run("python", "use.py") == "[30, 30, 30, 30, 31]"
     assert [it.predict(10) for it in meson.alias("line@mixed")] == [30, 30, 30, 30, 31]
+
+
+def test_short_name_needs_one_meaning(project):
+    flow = """
+    import meson
+
+    @meson.step
+    def measure(rows):
+        return {"rows": rows, "loss": 1}
+
+    @meson.workflow
+    def measured():
+        measure.with_options(name="first")(1)
+        return measure(2)
+    """
+    project.write({"flow.py": flow})
+    project.run("mesonctl", "run", "flow.py", "--wait")
+    command = ["mesonctl", "runs", "--workflow", "measured", "--lowest"]
+    assert project.run(*command, "loss").split()[-2:] == ["1", "1"]
+    assert "several steps return it; use one of first.rows, measure.rows" in project.error(*command, "rows")

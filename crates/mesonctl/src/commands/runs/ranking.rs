@@ -156,7 +156,7 @@ impl Ranking {
             if items.iter().all(|it| it.logged(metric).is_empty()) {
                 let reads = futures::stream::iter(&mut items).map(|it| it.read_results(client));
                 reads.buffered(PARALLEL).try_collect::<()>().await?;
-                add_short_name(&mut items, metric);
+                add_short_name(&mut items, metric)?;
             }
             self.sort(&mut items, metric)?;
         }
@@ -272,20 +272,34 @@ impl Ranking {
     }
 }
 
-/// Lets a name like `r2` stand for `evaluate.r2`, if it has no other meaning in these runs.
-fn add_short_name(rows: &mut [Row], name: &str) {
+/// Lets a name like `r2` stand for `evaluate.r2`. Fails if it could also mean other numbers.
+fn add_short_name(rows: &mut [Row], name: &str) -> Result<(), Failure> {
     let all = rows.iter().flat_map(|it| it.results.keys());
     let fits = |full: &&String| full.split_once('.').is_some_and(|it| it.1 == name);
     let found = Vec::from_iter(BTreeSet::from_iter(all.filter(fits).cloned()));
-    if let [full] = &found[..]
-        && rows.iter().all(|it| it.named(name).is_empty())
-    {
-        eprintln!("note: {name} means {full}");
-        for row in rows {
-            let value = row.results.get(full).copied();
-            row.results.extend(value.map(|it| (name.to_owned(), it)));
-        }
+    let is_unknown = rows.iter().all(|it| it.named(name).is_empty());
+    let Some(full) = found.first().filter(|_| is_unknown) else {
+        return Ok(());
+    };
+    // A workflow often returns the number of a step again.
+    let column = |key: &String| {
+        Vec::from_iter(
+            rows.iter()
+                .map(|it| it.results.get(key).map(|it| it.to_bits())),
+        )
+    };
+    if found.iter().any(|it| column(it) != column(full)) {
+        return Err(Failure::input(format!(
+            "cannot rank by {name:?}: several steps return it; use one of {}",
+            found.join(", ")
+        )));
     }
+    eprintln!("note: {name} means {full}");
+    for row in rows {
+        let value = row.results.get(full).copied();
+        row.results.extend(value.map(|it| (name.to_owned(), it)));
+    }
+    Ok(())
 }
 
 /// Returns the parts of a run's command that not all commands have. A part begins at a word like `--lr` or `lr=1`.
