@@ -36,8 +36,12 @@ pub(crate) fn parse(program: Command, words: &[OsString]) -> Parsed {
     let starts_run = name.is_some_and(|it| matches!(it.get_name(), "run" | "step"));
     let usual = spellings::usual(&program, own);
     let usual = usual.map(|it| program.try_get_matches_from_mut([before, &it].concat()));
-    let matches = program.try_get_matches_from_mut(words);
+    let mut matches = program.try_get_matches_from_mut(words);
     let note = note(own, &matches).filter(|_| starts_run && usual.is_none());
+    if let (Err(error), Some(SCRIPT)) = (&mut matches, note) {
+        // This tip would put only the unknown flag after `--`.
+        error.remove(ContextKind::Suggested);
+    }
     let (matches, otherwise) = match (matches, usual) {
         (Err(error), Some(usual)) if error.use_stderr() => (usual, None),
         (matches, usual) => (matches, usual.and_then(Result::ok)),

@@ -53,7 +53,7 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
                 None => view.outputs.clone(),
             };
             for (output, value) in outputs {
-                if value.get("$python").is_some() && args.iteration.is_none() {
+                if has_object(&value) && args.iteration.is_none() {
                     object = Some(loading(&run.id, name, &output));
                 }
                 let file = ArtifactRef::from_value(&value).filter(|it| it.as_part().is_none());
@@ -84,8 +84,14 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
             .map(|(step, output, _)| format!("\n  {step} --output {output}"));
         return Err(Failure::input(match found.is_empty() {
             true if let Some(code) = object => format!(
-                "cannot find a file in these outputs of run {id}, but one is a Python object; to load it: {code}"
+                "cannot find a file in these outputs of run {id}, but one has a Python object; to load it: {code}"
             ),
+            true if let Some((step, at)) = args.step.as_ref().zip(args.iteration.as_ref()) => {
+                format!(
+                    "cannot find a file in the outputs of {step}[{at}] in run {id}; for other values, use \
+                 meson.Run({id:?})[{step:?}].outputs in Python"
+                )
+            }
             true => format!(
                 "cannot find a file in these outputs of run {id}: no step has ended with one; see \
                  `mesonctl status {id}`, and for a step in a loop, add its name and --iteration"
@@ -144,6 +150,14 @@ async fn of_alias(client: &Client, name: String, to: Option<PathBuf>) -> Result<
     remove_list_of_changes(&version.file, &target);
     note_value(&version.file, &format!("meson.alias({:?})", named.name));
     Ok(())
+}
+
+fn has_object(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_object),
+        Value::Object(fields) => fields.contains_key("$python") || fields.values().any(has_object),
+        _ => false,
+    }
 }
 
 /// Returns the Python that loads an output.

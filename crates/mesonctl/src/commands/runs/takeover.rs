@@ -115,12 +115,15 @@ async fn note_defaults(client: &Client, detail: &RunDetail, request: &SubmitRun)
     let earlier = client.try_get::<RunDetail>(&path, PATIENCE).await;
     for (name, old) in earlier.iter().flat_map(|it| it.run.params.iter()) {
         if request.params.get(name).is_none_or(Value::is_null)
-            && let Some(new) = detail.run.params.get(name).filter(|it| *it != old)
+            && detail.run.params.get(name).is_some_and(|it| it != old)
         {
-            let [new, old] =
-                [new, old].map(|it| without_middle(&values::text(it, true), 200).to_string());
+            // The text of a file or of a Python object is no value for `--param`.
+            let had = match old.is_object() || old.is_array() {
+                true => "another value".to_owned(),
+                false => format!("{name}={}", without_middle(&values::text(old, true), 200)),
+            };
             eprintln!(
-                "note: {name}={new} is the default; run {from} had {name}={old}; pass that with --param to keep it"
+                "note: {name} has its default, and run {from} had {had}; to keep it, pass it as you did then"
             );
         }
     }

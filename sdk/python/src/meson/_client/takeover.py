@@ -35,9 +35,10 @@ def show_start(client: Client, run: str, earlier: str, given: Container[str]) ->
             time.sleep(0.05)
         show(view)
         for name, old in client.get(path("runs", earlier))["params"].items():
-            if name not in given and (new := view["params"].get(name, old)) != old:
-                note = f"note: {name}={new!r:.60} is the default; run {earlier} had {name}={old!r:.60}"
-                print(plain(f"{note}; pass that to keep it"), file=sys.stderr, flush=True)
+            if name not in given and view["params"].get(name, old) != old:
+                had = "another value" if isinstance(old, (dict, list)) else f"{name}={old!r:.200}"
+                remedy = f"to keep it, pass {name}=meson.Run({earlier!r}).params[{name!r}]"
+                print(plain(f"note: {name} has its default, and run {earlier} had {had}; {remedy}"), file=sys.stderr)
 
 
 def _is_settled(view: dict[str, Any]) -> bool:
