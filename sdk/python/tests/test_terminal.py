@@ -74,6 +74,7 @@ def test_warning_comes_before_the_code_of_a_script_and_an_imported_workflow_runs
     printed = project.error("mesonctl", "run", "train.py")
     assert printed.index("mesonctl run -- python3 train.py") < printed.index("epoch 1")
     project.run("mesonctl", "check", "other.py")
+    assert "'-- --C'" not in project.error("mesonctl", "run", "train.py", "--C", "2")
 
 
 def test_trials_values_and_changed_defaults_are_explained(project):
@@ -90,14 +91,14 @@ def test_trials_values_and_changed_defaults_are_explained(project):
     submit = f"from flow import tried; tried.with_options(from_run={run!r}).submit"
     again = ["mesonctl", "run", "flow.py", "--from", run]
     for command in (again, ["python", "-c", submit + "()"]):
-        assert f"size=1 is the default; run {run} had size=3" in project.start(*command).stderr
+        assert f"size has its default, and run {run} had size=3" in project.start(*command).stderr
     for command in ([*again, "-p", "size=1"], ["python", "-c", submit + "(size=1)"]):
         done = project.start(*command)
         assert done.returncode == 0 and "default" not in done.stderr
 
 
 def test_run_of_a_workflow_has_its_git_commit(project):
-    flow = "import meson\n@meson.workflow\ndef tagged():\n    meson.command('true', name='only')"
+    flow = "import meson\n@meson.step\ndef only(): pass\n@meson.workflow\ndef tagged(): only()"
     project.write({"flow.py": flow, ".gitignore": "__pycache__"})
     commit = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "commit", "--allow-empty", "-m", "next"]
 
@@ -119,5 +120,8 @@ def test_run_of_a_workflow_has_its_git_commit(project):
     keyed = submit(own, "nightly")
     project.run(*commit)
     assert submit(own, "nightly") == keyed
-    project.write({"new.txt": ""})
+    project.write({".gitignore": "__pycache__\nflow.py"})
+    assert submit(own)[0]["git_dirty"] == "true"
+    project.run("git", "rm", "--cached", "flow.py")
+    project.run(*commit, "--all")
     assert submit(own)[0]["git_dirty"] == "true"

@@ -141,7 +141,7 @@ class Workflow:
         }
         request = {"definition": definition, "params": {**compiled.nulls, **compiled.params}, **self._run}
         request["code"] = compiled.code
-        revision.add_to(request, compiled.bundle.root)
+        revision.add_to(request, compiled.bundle)
         if "from" in request:
             request["from"] = run_names.resolve(client, request["from"], self.name)
         shell = compiled.upload(client, request)
