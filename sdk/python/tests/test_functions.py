@@ -258,3 +258,25 @@ def test_notebook_value_that_cannot_travel_is_refused(project):
         workflow(name="flow")(lambda: fit()).submit()
     """)
     assert "it uses `lock` of the notebook, a value of type lock that cannot leave" in project.error(*command)
+
+
+@pytest.mark.parametrize("body", ["size = n; size += 1", "n *= 2", "global size; size += 1"])
+def test_increased_name_counts_only_if_it_is_global(project, body):
+    def digests(size):
+        flow = f"""
+            from meson import step, workflow
+            size = {size}
+            @step
+            def grow(n):
+                {body}
+            @workflow
+            def grown():
+                grow(1)
+            if __name__ == "__main__":
+                n = 3
+                print(grown.compile().code)
+        """
+        project.write({"flow.py": flow})
+        return project.run("python", "flow.py")
+
+    assert (digests(1) != digests(20)) == ("global" in body)

@@ -107,20 +107,21 @@ def changed_names(node: ast.AST) -> set[str]:
 
 def global_names(node: ast.stmt) -> set[str]:
     """Returns the global names that a statement reads, also in its functions and classes."""
+    # For `symtable`, `a += 1` does not read `a`.
+    increased = {dotted(it.target) for it in ast.walk(node) if isinstance(it, ast.AugAssign)}
 
     def read(scope: symtable.SymbolTable) -> set[str]:
         # In a class, a name is global until the class binds it.
         symbols = [it for it in scope.get_symbols() if it.is_global() or scope.get_type() in ("module", "class")]
-        return {it.get_name() for it in symbols if it.is_referenced()}.union(*map(read, scope.get_children()))
+        names = {it.get_name() for it in symbols if it.is_referenced() or (it.get_name(),) in increased}
+        return names.union(*map(read, scope.get_children()))
 
-    increased = [it.target for it in ast.walk(node) if isinstance(it, ast.AugAssign)]
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
-            found = read(symtable.symtable(ast.unparse(node), "", "exec"))
+            return read(symtable.symtable(ast.unparse(node), "", "exec"))
     except SyntaxError:
         return {it.id for it in ast.walk(node) if isinstance(it, ast.Name)}
-    return found.union(*(dotted(target)[:1] for target in increased))
 
 
 class Statement:
