@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Key;
 
+/// The limit grows with the attempts that have run at once. Otherwise, each wave of async calls would start new processes.
 const MAX_PROCESSES: usize = 64;
 /// Without a limit for the executor, idle processes may use the memory of the machine divided by this.
 const SHARE_OF_MACHINE: u64 = 4;
@@ -38,6 +39,9 @@ struct State {
     /// container, and a job or Pod keeps its memory.
     requested: u64,
     most_requested: u64,
+    /// The number of reservations, and its highest value.
+    running: usize,
+    most_running: usize,
     /// The memory that idle processes may use in any case.
     spare: u64,
     has_timer: bool,
@@ -48,7 +52,7 @@ impl State {
     fn shrink(&mut self, ending: u64) {
         let requested = self.requested.saturating_sub(ending);
         let room = self.spare.max(self.most_requested - requested);
-        while self.entries.len() > MAX_PROCESSES
+        while self.entries.len() > MAX_PROCESSES.max(self.most_running)
             || self.entries.iter().map(|it| it.bytes).sum::<u64>() > room
         {
             self.entries.pop_front();
@@ -109,6 +113,8 @@ impl IdleProcesses {
         let bytes = resources.mem.0.min(1 << 50);
         state.requested += bytes;
         state.most_requested = state.most_requested.max(state.requested);
+        state.running += 1;
+        state.most_running = state.most_running.max(state.running);
         if resources.gpus > 0 {
             state.entries.retain(|it| !it.has_gpus);
         }
@@ -142,7 +148,9 @@ pub struct Reservation(Arc<Mutex<State>>, u64);
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        lock(&self.0).requested -= self.1;
+        let mut state = lock(&self.0);
+        state.requested -= self.1;
+        state.running -= 1;
     }
 }
 
@@ -185,6 +193,16 @@ mod tests {
         leave(&idle, 99, 1, &request(1, 0));
         tokio::time::sleep(KEEP * 3 / 4).await;
         assert_eq!([2, 99].map(|it| has(&idle, it)), [false, true]);
+    }
+
+    #[tokio::test]
+    async fn all_processes_of_a_wave_stay_for_the_next_one() {
+        let idle = IdleProcesses::new(KEEP, true);
+        let wave = Vec::from_iter((0..100).map(|_| idle.reserve(&request(1, 0))));
+        for (number, _running) in (0_u32..).zip(wave) {
+            idle.add(Key::of(&number), Box::new(number), 1, &request(1, 0));
+        }
+        assert!((0..100).all(|it| has(&idle, it)));
     }
 
     #[tokio::test]
