@@ -125,3 +125,27 @@ def test_run_of_a_workflow_has_its_git_commit(project):
     project.run("git", "rm", "--cached", "flow.py")
     project.run(*commit, "--all")
     assert submit(own)[0]["git_dirty"] == "true"
+
+
+@pytest.mark.parametrize("ignored", ["other.py", "flow.py", "flow.star", "job.sh"])
+def test_run_with_ignored_code_differs_from_its_commit(project, ignored):
+    step = 'command("true", name="job", files=["job.sh", "empty.py"])'
+    project.write(
+        {
+            "flow.py": f"import meson\n@meson.workflow\ndef tagged(): meson.{step}",
+            "flow.star": f'job = {step}\nworkflow(name = "tagged", flow = job)',
+            "job.sh": "",
+            "empty.py": "",
+            ".gitignore": f"__pycache__\n{ignored}",
+        }
+    )
+    project.run("git", "init")
+    project.run("git", "add", ".")
+    project.run("git", "-c", "user.name=a", "-c", "user.email=a@example.org", "commit", "-m", "first")
+    for file, *command in [
+        ("flow.py", "mesonctl", "run", "flow.py"),
+        ("flow.py", "python", "-c", "from flow import tagged; print(tagged.submit().id)"),
+        ("flow.star", "mesonctl", "run", "flow.star"),
+    ]:
+        tags = json.loads(project.start("mesonctl", "status", project.run(*command), "--json").stdout)["tags"]
+        assert json.loads(tags["git_dirty"]) == (ignored in (file, "job.sh")), command

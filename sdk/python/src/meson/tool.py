@@ -73,7 +73,7 @@ def _compile(request: dict[str, Any], folder: str) -> dict[str, Any]:
         answer, bundle = _command(request["script"], folder)
     else:
         answer, bundle = _python_file(request, folder) if "file" in request else _language_file(request)
-        answer["tags"] = revision.tags(bundle.root, bundle.files)
+        answer["tags"] = revision.of_workflow(bundle, request.get("file") or request.get("language_file", ""))
     return {**answer, "files": sorted(bundle.files), "bundle": _content(bundle, folder)}
 
 

@@ -124,6 +124,7 @@ class Workflow:
     def submit(self, /, **params: object) -> Run:
         """Starts a run on the cluster. `mesonctl` and this function use the same address and token."""
         from ._client import run_names, takeover
+        from ._runtime.functions import unwrapped
         from ._shipping import revision
         from .client import Client
         from .runs import Run
@@ -141,7 +142,7 @@ class Workflow:
         }
         request = {"definition": definition, "params": {**compiled.nulls, **compiled.params}, **self._run}
         request["code"] = compiled.code
-        revision.add_to(request, compiled.bundle)
+        revision.add_to(request, compiled.bundle, unwrapped(self.__wrapped__)[-1].__code__.co_filename)
         if "from" in request:
             request["from"] = run_names.resolve(client, request["from"], self.name)
         shell = compiled.upload(client, request)

@@ -92,6 +92,7 @@ pub(crate) async fn compile(
     if compiled.files.iter().any(is_python) || installs_packages(&compiled.definition) {
         let request = json!({
             "folder": folder.to_string_lossy(),
+            "language_file": file.to_string_lossy(),
             "definition": compiled.definition,
             "files": compiled.files.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
             "listed": compiled.listed.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
