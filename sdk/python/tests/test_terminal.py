@@ -149,3 +149,21 @@ def test_run_with_ignored_code_differs_from_its_commit(project, ignored):
     ]:
         tags = json.loads(project.start("mesonctl", "status", project.run(*command), "--json").stdout)["tags"]
         assert json.loads(tags["git_dirty"]) == (ignored in (file, "job.sh")), command
+
+
+def test_metrics_show_the_parameters_of_a_late_iteration(project):
+    flow = """
+        import meson
+
+        @meson.step(warm=True)
+        def fit(rate):
+            if rate == 6000:
+                meson.log(step=0, loss=1)
+
+        @meson.workflow
+        def late():
+            fit.map(rate=range(5000, 6001))
+    """
+    project.write({"flow.py": flow})
+    run = project.start("mesonctl", "run", "flow.py", "--wait").stdout.split()[0]
+    assert re.search(r"fit\[1000\] +rate=6000", project.start("mesonctl", "metrics", run).stdout)

@@ -15,8 +15,8 @@ use crate::output::values::{digits, outputs};
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// The number of bars in a curve.
 const WIDTH: usize = 16;
-/// The parameters are those of the first iterations of a step, at most this many.
-const ITERATIONS: usize = 1_000;
+/// The number of iterations in one request.
+const PAGE: usize = 1_000;
 
 #[derive(clap::Args)]
 pub(crate) struct MetricsArgs {
@@ -61,20 +61,24 @@ pub(crate) async fn metrics(
 /// Returns a table with the loop variables of the iterations that have curves, such as the parameters of trials.
 async fn variables(client: &Client, run: &str, found: &RunCurves) -> Result<String, Failure> {
     let in_loops = found.curves.iter().filter(|it| !it.iteration.is_empty());
-    let shown = BTreeSet::from_iter(in_loops.map(|it| (&it.step, &it.iteration)));
+    let mut missing = BTreeSet::from_iter(in_loops.map(|it| (&it.step, it.iteration.clone())));
     let mut rows = Vec::new();
-    for step in BTreeSet::from_iter(shown.iter().map(|it| it.0)) {
+    for step in BTreeSet::from_iter(missing.iter().map(|it| it.0)) {
         let path = format!("{run}/steps/{}/iterations", segment(step)?);
-        let page: IterationPage = client
-            .get(&path, &[("limit", ITERATIONS.to_string())])
-            .await?;
-        for it in &page.items {
-            if !it.items.is_empty() && shown.contains(&(step, &it.iteration)) {
-                rows.push([
-                    format!("{step}[{}]", it.iteration),
-                    outputs(&flat(&it.items), false),
-                ]);
+        let limit = ("limit", PAGE.to_string());
+        let mut query = vec![limit.clone()];
+        while missing.iter().any(|it| it.0 == step) {
+            let page: IterationPage = client.get(&path, &query).await?;
+            for it in &page.items {
+                if missing.remove(&(step, it.iteration.clone())) && !it.items.is_empty() {
+                    rows.push([
+                        format!("{step}[{}]", it.iteration),
+                        outputs(&flat(&it.items), false),
+                    ]);
+                }
             }
+            let Some(next) = page.next else { break };
+            query = vec![limit.clone(), ("after", next)];
         }
     }
     if rows.is_empty() {
