@@ -54,6 +54,8 @@ def test_runs_are_ranked_by_best_and_last_values(project):
     assert table["train.twice"].idxmin() == one
     assert ranking("--highest", "twice") == [diverged, cached, two, one]
     assert ranking("--lowest", "train.state (result)")[0] == diverged
+    assert '"train.state (result)"' in project.start(*command, "--lowest", "train.state").stderr
+    assert not project.start(*command, "--lowest", "train.val/loss").stderr
     runs = meson.list_runs("ranked", where="params.rate != 2", limit=1)
     assert (runs[0].params, runs[0].logs("train")) == ({"rate": 3, "note": "same"}, "rate 3\n")
     project.run("mesonctl", "delete", diverged)

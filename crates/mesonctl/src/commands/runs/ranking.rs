@@ -96,15 +96,19 @@ impl Row {
     }
 
     async fn read_results(&mut self, client: &Client) -> Result<(), Failure> {
+        self.results = self.returned(client).await?;
+        Ok(())
+    }
+
+    async fn returned(&self, client: &Client) -> Result<BTreeMap<String, f64>, Failure> {
         match client
             .get::<RunDetail>(&run_path(self.run.id.as_str())?, &[])
             .await
         {
             // The run may have been deleted since the list was read.
-            Err(Failure::Input(_)) => {}
-            detail => self.results = results::numbers(&detail?.run.steps),
+            Err(Failure::Input(_)) => Ok(BTreeMap::new()),
+            detail => Ok(results::numbers(&detail?.run.steps)),
         }
-        Ok(())
     }
 }
 
@@ -159,6 +163,7 @@ impl Ranking {
                 add_short_name(&mut items, metric)?;
             }
             self.sort(&mut items, metric)?;
+            warn_if_also_returned(client, &items[..limit.min(items.len())], metric).await?;
         }
         let settings = Vec::from_iter(items.iter().map(|it| flat(&it.figures.settings)));
         items.truncate(limit);
@@ -270,6 +275,20 @@ impl Ranking {
         }
         table.to_string()
     }
+}
+
+/// In Python's table, a name like `fit.loss` means the returned number. Here, the logged metric comes first.
+async fn warn_if_also_returned(client: &Client, rows: &[Row], name: &str) -> Result<(), Failure> {
+    let logs_it = |row: &&Row| row.figures.scores.iter().any(|it| full_name(it) == name);
+    for row in rows.iter().filter(logs_it) {
+        if row.returned(client).await?.contains_key(name) {
+            eprintln!(
+                "warning: the ranking uses the logged {name}; to rank by the returned number, write \"{name}{RESULT}\""
+            );
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Lets a name like `r2` stand for `evaluate.r2`. Fails if it could also mean other numbers.
