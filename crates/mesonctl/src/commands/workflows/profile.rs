@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use meson_core::owner::Owner;
 use meson_core::units::Bytes;
-use meson_protocol::api::{Amounts, Quantiles, StepProfile, WorkflowProfile};
+use meson_protocol::api::{Amounts, Quantiles, RunDetail, StepProfile, WorkflowProfile};
 
 use crate::api::client::Client;
-use crate::api::paths::{owner_query, valid_name};
+use crate::api::paths::{owner_query, run_path, valid_name};
+use crate::commands::runs::run_names;
 use crate::failure::Failure;
 use crate::output::usage::seconds;
 use crate::output::{show, terminal};
@@ -18,14 +19,35 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub(crate) struct ProfileArgs {
-    /// Workflow name.
+    /// Workflow name, or one of its runs, like `last`.
     pub(crate) workflow: String,
     /// Owner of the runs. Default: an owner of your token, or the one with the newest run.
     #[arg(long)]
     pub(crate) owner: Option<Owner>,
 }
 
+/// A workflow with measurements comes before a run with the same name.
 pub(crate) async fn fetch(
+    client: &Client,
+    name: &str,
+    owner: Option<Owner>,
+) -> Result<WorkflowProfile, Failure> {
+    let found = of_workflow(client, name, owner.clone()).await;
+    let is_unknown = match &found {
+        Ok(profile) => profile.steps.is_empty(),
+        Err(failure) => matches!(failure, Failure::Input(_)),
+    };
+    if is_unknown
+        && let Ok(id) = run_names::resolve(client, name).await
+        && let Ok(detail) = client.get::<RunDetail>(&run_path(&id)?, &[]).await
+    {
+        let owner = owner.unwrap_or(detail.run.owner);
+        return of_workflow(client, &detail.run.workflow, Some(owner)).await;
+    }
+    found
+}
+
+async fn of_workflow(
     client: &Client,
     workflow: &str,
     owner: Option<Owner>,
