@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import json
 import textwrap
 from typing import Any
 
@@ -331,3 +332,23 @@ def test_loop_with_slow_starts_names_warm(project: Project) -> None:
     for text in (waited.stderr, status, project.start("mesonctl", "profile", "slow_starts").stdout):
         (hint,) = [it for it in text.splitlines() if "`warm=True`" in it]
         assert "tiny" in hint and "new processes take about" in hint
+
+
+def test_tiny_warm_attempts_use_one_core_at_most(project: Project) -> None:
+    flow = """
+        import time
+        from meson import step, workflow
+        @step(warm=True)
+        def spin(n):
+            end = time.thread_time() + 0.001
+            while time.thread_time() < end:
+                pass
+        @workflow
+        def one_thread():
+            spin.map(range(200))
+    """
+    project.write({"flow.py": textwrap.dedent(flow)})
+    run = project.start("mesonctl", "run", "flow.py", "--wait").stdout.split()[0]
+    for name in ("one_thread", run):
+        (step,) = json.loads(project.start("mesonctl", "profile", name, "--json").stdout)["steps"]
+        assert 0 < step["cpu_millis"]["max"] <= 1000

@@ -90,9 +90,44 @@ impl UsageMeter {
     }
 }
 
+/// Spreads the ticks of a process over its attempts. A tick within an attempt of a millisecond would look like ten busy cores.
+#[derive(Debug, Default)]
+pub struct TickCarry {
+    left_ms: u64,
+}
+
+impl TickCarry {
+    /// The kernel rounds user time and system time separately.
+    const ROUNDING_MS: u64 = 2 * 1000 / TICKS_PER_SECOND;
+
+    /// Moves processor time above one core to later attempts, as far as rounding can explain it.
+    pub fn apply(&mut self, usage: &mut Usage) {
+        let certain = usage.cpu_ms.saturating_sub(Self::ROUNDING_MS);
+        let all = usage.cpu_ms + self.left_ms;
+        usage.cpu_ms = all.min(certain.max(usage.wall_ms));
+        self.left_ms = (all - usage.cpu_ms).min(Self::ROUNDING_MS);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tick_is_spread_but_several_busy_cores_stay() {
+        let mut carry = TickCarry::default();
+        let measured = [(10, 4), (0, 4), (0, 4), (0, 4), (4_000, 1_000)];
+        let reported = measured.map(|(cpu_ms, wall_ms)| {
+            let mut usage = Usage {
+                cpu_ms,
+                wall_ms,
+                ..Usage::default()
+            };
+            carry.apply(&mut usage);
+            usage.cpu_ms
+        });
+        assert_eq!(reported, [4, 4, 2, 0, 3_980]);
+    }
 
     #[test]
     fn usage_contains_peak_memory_and_total_time() {

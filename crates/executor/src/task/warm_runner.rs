@@ -85,6 +85,7 @@ fn completed(
         warm.bytes = process.sample_all();
     }
     let mut usage = process.usage(supervisor.elapsed());
+    warm.ticks.apply(&mut usage);
     if warm.was_quiet {
         usage.peak_rss_bytes = usage.peak_rss_bytes.max(warm.bytes);
     }

@@ -24,6 +24,7 @@ use crate::process::Program;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimit;
 use crate::process::sys::can_protect_folders;
+use crate::process::usage::TickCarry;
 
 /// The time for the `atexit` functions of a process that has been idle for too long.
 const EXIT_WITHIN: Duration = Duration::from_secs(5);
@@ -48,6 +49,7 @@ pub struct WarmProcess {
     pub bytes: u64,
     /// Whether the last attempt has left its memory as it was.
     pub was_quiet: bool,
+    pub ticks: TickCarry,
 }
 
 impl Reuse {
@@ -141,6 +143,7 @@ impl Home {
             first_bytes: 0,
             bytes: 0,
             was_quiet: false,
+            ticks: TickCarry::default(),
         })
     }
 
