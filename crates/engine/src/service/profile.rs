@@ -56,7 +56,10 @@ fn step_view((step, profile): (String, Profile)) -> StepProfile {
         },
         |suggestion| suggestion.why.clone(),
     );
-    why.extend(samples.hint().map(|hint| format!("; {hint}")));
+    if let Some(hint) = samples.hint() {
+        // A profile does not know the present options of its step.
+        why += &format!("; {hint} (if it is set, this figure is from earlier runs)");
+    }
     StepProfile {
         step,
         attempts: samples.count(),
