@@ -260,7 +260,7 @@ impl Broker {
         out: &mut Vec<Output>,
     ) {
         if wanted == Some(false) {
-            self.drop_success(task);
+            self.drop_success(task, out);
         }
         let Some(known) = self.tasks.get_mut(task).filter(|known| !known.observed) else {
             return;

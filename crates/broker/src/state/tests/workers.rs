@@ -199,6 +199,25 @@ fn worker_gets_an_attempt_after_both_commits() {
 }
 
 #[test]
+fn worker_continues_after_a_lost_acknowledgement() {
+    let mut world = World::full(1);
+    world.request(task(2), "ada", 1);
+    world.succeed(1, 1);
+    world.confirm([2]);
+    let asks = |world: &mut World| {
+        let is_question = |it: &Output| matches!(it, Output::CheckWanted(it) if *it == task(1));
+        world.wait(1_000).iter().any(is_question)
+    };
+    for uncommitted in [None, Some(true)] {
+        assert!(asks(&mut world));
+        assert_eq!(answers(&world.wanted(task(1), uncommitted)), []);
+    }
+    let out = world.wanted(task(1), Some(false));
+    assert_eq!(answers(&out), [WorkerAnswer::Run(payload())]);
+    assert!(!asks(&mut world));
+}
+
+#[test]
 fn idle_worker_leaves_and_is_killed_if_it_stays() {
     let mut world = World::idle();
     assert_eq!(world.broker.view("", world.now).idle_workers, 1);

@@ -42,6 +42,8 @@ use crate::messages::AttemptState;
 
 /// A worker leaves if it gets no attempt for this time, or if its last result is not committed by then.
 const IDLE: Duration = Duration::from_secs(5);
+/// If a success is not acknowledged after this time, the broker asks its run.
+const CHECK_AFTER: Duration = Duration::from_secs(1);
 /// A worker that should leave is killed after this time.
 const LEAVE_WITHIN: Duration = Duration::from_secs(60);
 /// How long an ended worker is remembered if its terminal update is not acknowledged.
@@ -81,6 +83,8 @@ struct Worker {
     /// The last success that it has reported without a window.
     succeeded: Option<TaskId>,
     is_committed: bool,
+    /// When to ask whether that success is committed. A leader can die between the commit and its acknowledgement.
+    check_at: Option<Timestamp>,
     takes_window: bool,
     /// The description of its next attempt. It is kept until the attempt ends, because an answer may get lost.
     next: Option<Bytes>,
@@ -110,6 +114,7 @@ impl Worker {
             attempts: Vec::new(),
             succeeded: None,
             is_committed: false,
+            check_at: None,
             takes_window: false,
             next: None,
             room: None,
@@ -133,6 +138,10 @@ impl Worker {
 impl Workers {
     pub(super) fn next_due(&self) -> Option<Timestamp> {
         self.next_due
+    }
+
+    fn wake_at(&mut self, at: Timestamp) {
+        self.next_due = Some(self.next_due.map_or(at, |it| it.min(at)));
     }
 
     fn remove(&mut self, id: &TaskId) {
@@ -187,14 +196,13 @@ impl Broker {
         };
         let until = now.after(lasts);
         (worker.phase, worker.until) = (phase, Some(until));
-        let next_due = self.workers.next_due.get_or_insert(until);
-        *next_due = until.min(*next_due);
         let before = std::mem::replace(&mut worker.room, room);
         if let Some(role) = self.roles.get_mut(self.settings.role_of(&worker.owner)) {
             role.agents
                 .change_room(&worker.agent, &worker.resources, before, room);
             role.room_changed(&worker.agent);
         }
+        self.workers.wake_at(until);
     }
 
     /// Lets a worker leave, unless it is doing so already.
@@ -252,7 +260,9 @@ impl Broker {
                 Phase::Ended(_) => self.workers.remove(&id),
             }
         }
-        self.workers.next_due = self.workers.all.values().filter_map(|it| it.until).min();
+        self.ask_about_results(now, out);
+        let all = self.workers.all.values();
+        self.workers.next_due = all.flat_map(|it| [it.until, it.check_at]).flatten().min();
     }
 
     /// Notes that an attempt in a worker is not tracked any more.

@@ -7,7 +7,7 @@ use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 
-use super::{Phase, Worker};
+use super::{CHECK_AFTER, Phase, Worker};
 use crate::manager::{TaskReport, TaskUpdate};
 use crate::state::{Broker, Output};
 
@@ -86,6 +86,8 @@ impl Broker {
         });
         (worker.owner, worker.resources) = (known.owner.clone(), known.resources);
         (worker.succeeded, worker.is_committed) = (Some(task), false);
+        worker.check_at = Some(now.after(CHECK_AFTER));
+        self.workers.wake_at(now.after(CHECK_AFTER));
         self.update(update, now, out);
         // An earlier broker has placed another attempt here, and the worker has not received it.
         let worker = self.workers.all.get(&id);
@@ -110,8 +112,19 @@ impl Broker {
         }
         let worker = self.workers.all.get_mut(id);
         if let Some(worker) = worker.filter(|it| it.succeeded.as_ref() == Some(task)) {
-            worker.is_committed = true;
+            (worker.is_committed, worker.check_at) = (true, None);
             self.answer_worker(id, out);
+        }
+    }
+
+    /// Asks the runs about the results that waiting workers have reported a while ago.
+    pub(super) fn ask_about_results(&mut self, now: Timestamp, out: &mut Vec<Output>) {
+        for worker in self.workers.all.values_mut() {
+            let is_due = worker.check_at.take_if(|at| *at <= now).is_some();
+            if is_due && matches!(worker.phase, Phase::Busy | Phase::Idle) {
+                worker.check_at = Some(now.after(CHECK_AFTER));
+                out.extend(worker.succeeded.clone().map(Output::CheckWanted));
+            }
         }
     }
 

@@ -11,14 +11,12 @@ use meson_protocol::task::MAX_TASK_BYTES;
 use meson_protocol::worker::{MAX_SUCCESSES, Success, WindowAnswer, WindowReport, WorkerAnswer};
 
 use super::requests::OWN_UPDATE;
-use super::{Phase, REMEMBER};
+use super::{CHECK_AFTER, Phase, REMEMBER};
 use crate::manager::{TaskReport, TaskUpdate};
 use crate::messages::AttemptState;
 use crate::state::task::TrackedTask;
 use crate::state::{Broker, Output, TaskSignal};
 
-/// If a success is not acknowledged after this time, the broker asks its run.
-const CHECK_AFTER: Duration = Duration::from_secs(1);
 /// How long step actors have to adopt the attempts in the window of an earlier broker, before its worker may end.
 const ADOPT_WITHIN: Duration = Duration::from_secs(1);
 /// A kill ends the whole worker. So it first gets this time to return the attempt, or the other ones.
@@ -299,7 +297,13 @@ impl Broker {
     }
 
     /// Lets a worker drop the result of an attempt that has ended in its run.
-    pub(in crate::state) fn drop_success(&mut self, task: &TaskId) {
+    pub(in crate::state) fn drop_success(&mut self, task: &TaskId, out: &mut Vec<Output>) {
+        let mut all = self.workers.all.iter();
+        let waiting =
+            all.find(|(_, it)| it.check_at.is_some() && it.succeeded.as_ref() == Some(task));
+        if let Some(id) = waiting.map(|(id, _)| id.clone()) {
+            self.worker_committed(&id, task, out);
+        }
         for (id, window) in &mut self.workers.windows {
             if window.commit(task) {
                 self.workers.changed.insert(id.clone());
