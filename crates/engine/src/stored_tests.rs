@@ -53,7 +53,7 @@ fn table<E: Entry>() -> (&'static str, Rewrite) {
     (E::TABLE, after_number::<E>)
 }
 
-fn tables() -> [(&'static str, Rewrite); 28] {
+fn tables() -> [(&'static str, Rewrite); 29] {
     [
         table::<WorkflowEntry>(),
         table::<VersionEntry>(),
@@ -78,6 +78,7 @@ fn tables() -> [(&'static str, Rewrite); 28] {
         ("cluster/generation", after_number::<Generation>),
         // The types of these tables are private. Each wraps one value, or is empty.
         ("cluster/id", after_number::<String>),
+        (keys::NEW_ARTIFACTS, after_number::<ArtifactEntry>),
         ("owner/", after_number::<OwnerSettings>),
         ("signal-of/", after_number::<u64>),
         ("signal-newest/", after_number::<u64>),
@@ -127,6 +128,7 @@ async fn read_short_lived(release: &Path) -> State {
         Cause::TABLE,
         TokenRecord::TABLE,
         Topology::TABLE,
+        keys::NEW_ARTIFACTS,
     ]
     .map(keys::entry);
     let mut state = read_node(unpacked.path(), options).await;

@@ -13,14 +13,17 @@ from pathlib import Path
 
 from artifacts import store_aliases, store_pieces
 from automation import store_automation
+from chains import store_chain
 from continued import store_commands, store_continued_runs
 from dynamic import store_dynamic_runs
 from owners import store_owners
-from regions import CHANGED_GROUPS, REGIONS, STORES, change_shape, start_cluster, store_regional_runs
+from races import store_races, store_sleeping_run
+from regions import CHANGED_GROUPS, REGIONS, RETIRED, STORES, change_shape, start_cluster, store_regional_runs
 from release import Release, free_port
 from residency import store_confined_runs
 from runs import store_runs
 from training import store_training
+from upkeep import repair_node, retire_region, store_second_copy
 
 CONFIG = """
 [node]
@@ -36,22 +39,27 @@ command = ["false"]
 
 def record_coordinator(release: Release, target: Path) -> None:
     address = f"127.0.0.1:{free_port()}"
-    release.start_coordinators(CONFIG.format(address=address) + release.start_pool(), [f"http://{address}"])
-    for store in (store_dynamic_runs, store_continued_runs, store_commands):
+    release.start_coordinators(CONFIG.format(address=address) + release.start_pool(), {1: f"http://{address}"})
+    for store in (store_dynamic_runs, store_continued_runs, store_commands, store_chain, store_races):
         store(release)
     for store in (store_pieces, store_aliases, store_owners, store_training, store_automation, store_runs):
         store(release)
+    store_sleeping_run(release)
     release.save_data(target / "coordinator.tar.gz")
     release.save_answers(target / "answers.json")
 
 
 def record_cluster(release: Release, target: Path) -> None:
     start_cluster(release)
+    repair = repair_node(release)
+    retire_region(release)
     store_regional_runs(release)
     change_shape(release)
     store_confined_runs(release)
+    store_second_copy(release)
     release.save_data(target / "cluster.tar.gz")
-    release.save_answers(target / "cluster.json", regions=REGIONS, groups=CHANGED_GROUPS, stores=STORES)
+    shape = {"regions": REGIONS, "groups": CHANGED_GROUPS, "stores": STORES, "retired": RETIRED}
+    release.save_answers(target / "cluster.json", **shape, repair=repair)
 
 
 def main() -> None:

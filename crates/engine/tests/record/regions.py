@@ -1,10 +1,13 @@
 """Records a cluster with groups of shards in two regions."""
 
-from release import SECRET, Release, free_port, wait_until
+from release import SECRET, Release, free_port
 from training import wait_for_hold
 
 # The region of each node.
 REGIONS = ["eu", "eu", "us"]
+
+# A further node, whose region `upkeep.py` retires. The nodes of a restored backup have the numbers 4 to 6.
+RETIRED_NODE, RETIRED = 7, "ap"
 
 # `{witness}` is the number of the last node. The nodes in `eu` have no replica of the regional shards of `us`.
 GROUPS = """
@@ -62,18 +65,22 @@ region = "{region}"
 
 
 def start_cluster(release: Release) -> None:
-    """Starts the nodes. The pools of both regions have the same master."""
+    """Starts the nodes. The pools of all regions have the same master."""
     release.mesonctl("certs", "init", "certs", "--cluster", "pool")
     secret = release.folder / SECRET
     secret.parent.mkdir()
     (release.folder / "certs/secret").rename(secret)
     config = CONFIG + GROUPS.format(witness=len(REGIONS))
-    urls = [f"http://127.0.0.1:{free_port()}" for _ in REGIONS]
-    for node, (region, url) in enumerate(zip(REGIONS, urls), 1):
-        config += MEMBER.format(node=node, port=free_port(), url=url, region=region)
+    urls = {}
+    for node, region in [*enumerate(REGIONS, 1), (RETIRED_NODE, RETIRED)]:
+        urls[node] = f"http://127.0.0.1:{free_port()}"
+        config += MEMBER.format(node=node, port=free_port(), url=urls[node], region=region)
     pool = release.start_pool()
-    config += f'{pool}region = "eu"\n{pool}name = "us"\nregion = "us"\n'
-    for region, folder in STORES.items():
+    config += f'{pool}region = "eu"\n'
+    for region in ("us", RETIRED):
+        config += f'{pool}name = "{region}"\nregion = "{region}"\n'
+    # The archive leaves out the retired store.
+    for region, folder in {**STORES, RETIRED: "retired-store"}.items():
         (release.folder / folder).mkdir(exist_ok=True)
         config += f'[store.{region}]\nurl = "file://{release.folder / folder}"\n'
     release.start_coordinators(config, urls)
@@ -98,17 +105,12 @@ def store_regional_runs(release: Release) -> None:
 
 
 def change_shape(release: Release) -> None:
-    """Applies `CHANGED_GROUPS`. Nodes of release 0.4 open the new shard only when they restart."""
+    """Applies `CHANGED_GROUPS`."""
+    apply_edit(release, *(groups.format(witness=len(REGIONS)) for groups in (GROUPS, CHANGED_GROUPS)))
+
+
+def apply_edit(release: Release, before: str, after: str) -> None:
+    """Replaces a text in the configuration, and waits until the cluster has this shape."""
     file = release.folder / "node.toml"
-    before, after = (groups.format(witness=len(REGIONS)) for groups in (GROUPS, CHANGED_GROUPS))
     file.write_text(file.read_text().replace(before, after))
-    release.mesonctl("cluster", "apply", file.name, "--no-wait")
-
-    def is_settled() -> bool:
-        return "restart" in release.mesonctl("cluster", "status") or "in progress" not in release.mesonctl(
-            "cluster", "shape"
-        )
-
-    wait_until("the change needs a restart, or has ended", is_settled)
-    release.restart_coordinators()
     release.mesonctl("cluster", "apply", file.name)

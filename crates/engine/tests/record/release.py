@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from urllib.request import ProxyHandler, build_opener
 
 WORKFLOWS = Path(__file__).parent / "workflows"
 SECRET = "coordinator/secret"
@@ -45,7 +46,8 @@ class Release:
     def __init__(self, programs: Path, folder: Path) -> None:
         self.programs, self.folder = programs, folder
         self.processes: list[subprocess.Popen[bytes]] = []
-        self.coordinators: list[subprocess.Popen[bytes]] = []
+        self.coordinators: dict[int, subprocess.Popen[bytes]] = {}
+        self.urls: dict[int, str] = {}
         self.env = dict(os.environ, PYTHONDONTWRITEBYTECODE="1")
         self.runs: dict[str, str] = {}
         self.tokens: dict[str, str] = {}
@@ -67,23 +69,31 @@ class Release:
         )
         return POOL.format(user=getpass.getuser(), master=master, programs=self.programs)
 
-    def start_coordinators(self, config: str, urls: list[str]) -> None:
-        """Starts one node for each URL, from number 1."""
+    def start_coordinators(self, config: str, urls: dict[int, str]) -> None:
+        """Starts the nodes with these numbers and URLs."""
         (self.folder / "node.toml").write_text(f'{config}\n[store]\nurl = "file://{self.folder}/store"\n')
-        for node in range(1, len(urls) + 1):
-            self.coordinators.append(self.start_node(node))
-        self.env["MESON_URL"] = ",".join(urls)
+        self.urls = urls
+        for node in urls:
+            self.start_node(node)
         wait_until("the nodes have data", lambda: len(list(self.folder.glob("*/shards/node"))) == len(urls))
         self.env["MESON_TOKEN"] = self.mesonctl("token", "create", "--role", "admin", "--secret", SECRET).strip()
 
-    def start_node(self, node: int) -> subprocess.Popen[bytes]:
-        return self.spawn("mesond", "start", "--config", "node.toml", "--node", str(node))
+    def start_node(self, node: int) -> None:
+        self.coordinators[node] = self.spawn("mesond", "start", "--config", "node.toml", "--node", str(node))
 
-    def restart_coordinators(self) -> None:
-        for index, process in enumerate(self.coordinators):
-            process.terminate()
-            process.wait()
-            self.coordinators[index] = self.start_node(index + 1)
+    def is_ready(self, node: int) -> bool:
+        try:
+            with build_opener(ProxyHandler({})).open(f"{self.urls[node]}/readyz", timeout=10):
+                return True
+        except OSError:
+            return False
+
+    def lose_node(self, node: int) -> None:
+        """Kills a member of the cluster, and deletes its data folder."""
+        process = self.coordinators.pop(node)
+        process.kill()
+        process.wait()
+        shutil.rmtree(self.folder / f"data-{node}")
 
     def spawn(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:
         command = [str(self.programs / program), *arguments]
@@ -93,12 +103,12 @@ class Release:
     def save_data(self, target: Path) -> None:
         """Makes a backup, kills the coordinators, and writes the archive."""
         self.mesonctl("backup", "backup")
-        for process in self.coordinators:
+        for process in self.coordinators.values():
             process.kill()
-        for process in self.coordinators:
+        for process in self.coordinators.values():
             process.wait()
         with tarfile.open(target, "w:gz") as archive:
-            for pattern in ("coordinator", "data-*", "store*", "backup", "project"):
+            for pattern in ("coordinator", "data-*", "store*", "backup", "project", "chain"):
                 for part in sorted(self.folder.glob(pattern)):
                     archive.add(part, part.name)
 
@@ -114,7 +124,8 @@ class Release:
 
     def mesonctl(self, *arguments: str, text: str = "", folder: str = ".") -> str:
         command = [str(self.programs / "mesonctl"), *arguments]
-        return subprocess.check_output(command, cwd=self.folder / folder, env=self.env, input=text, text=True)
+        env = dict(self.env, MESON_URL=",".join(self.urls[node] for node in sorted(self.coordinators)))
+        return subprocess.check_output(command, cwd=self.folder / folder, env=env, input=text, text=True)
 
     def json(self, *arguments: str) -> Any:
         return json.loads(self.mesonctl(*arguments, "--json"))

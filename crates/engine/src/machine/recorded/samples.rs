@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use meson_consensus::{Member, NodeId};
+use meson_consensus::{FolderId, Member, NodeId};
 use meson_core::automation::news::{News, NewsEvent, Source};
 use meson_core::automation::outbox::{Occasion, Start, Starts};
 use meson_core::automation::triggers::Cause;
@@ -23,14 +23,15 @@ use meson_core::sizing::{GpuUsage, MeasuredEnd, SizedRequest, SizingReason, Usag
 use meson_core::trigger::Trigger;
 use meson_core::units::{self, Timestamp};
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::{Identity, Role, ShapeProgress};
+use meson_protocol::api::{Identity, Role, ShapePlaces, ShapePool, ShapeProgress};
 use serde_json::json;
 
 use crate::foundation::layout::Layout;
-use crate::foundation::topology::{self, Topology};
+use crate::foundation::places::{PlaceChange, PlaceMove, Places};
+use crate::foundation::topology::{self, Repair, Topology};
 use crate::machine::{
     ArtifactEntry, Change, Command, Deletion, Generation, OwnedArtifact, Stuck, TokenRecord,
-    digest_of,
+    digest_of, encode, keys,
 };
 
 /// Returns at least one command of each type, and one event of each type, with all fields.
@@ -94,26 +95,7 @@ pub(super) fn samples() -> Vec<Command> {
     };
     let (began, ended) = (beginning(), end());
     let first_end = 1 + u64::try_from(began.len()).unwrap();
-    let artifact = |id: &str, announced: bool| {
-        Command::PutArtifact(Box::new(ArtifactEntry {
-            name: "model".to_owned(),
-            id: id.to_owned(),
-            blob: ArtifactRef {
-                name: "model".to_owned(),
-                digest: digest_of(b"model"),
-                bytes: units::Bytes(5),
-                directory: true,
-            },
-            run: "recommend-1".parse().unwrap(),
-            step: "train".to_owned(),
-            task: "recommend-1.train.2-17.3".parse().unwrap(),
-            outputs: BTreeMap::from([("rmse".to_owned(), json!(0.25))]),
-            created_at: Timestamp(4_000),
-            announced,
-            owner: announced.then(|| "ranking".into()),
-            depth: announced.then_some(1),
-        }))
-    };
+    let artifact = |id, announced| Command::PutArtifact(Box::new(artifact_entry(id, announced)));
     let registered = |id: &str| Command::CreateRun {
         header: Box::new(RunHeader {
             retention: Some(units::Duration::from_secs(3_600)),
@@ -202,10 +184,34 @@ pub(super) fn samples() -> Vec<Command> {
         create("recommend-8"),
         append("recommend-8", 1, &began),
         append("recommend-8", first_end, &dynamic_calls()),
+        create("recommend-9"),
+        append("recommend-9", 1, &began),
+        append("recommend-9", first_end, &failures()),
     ];
     commands.extend(upkeep());
     commands.push(short_lived_entries());
     commands
+}
+
+fn artifact_entry(id: &str, announced: bool) -> ArtifactEntry {
+    ArtifactEntry {
+        name: "model".to_owned(),
+        id: id.to_owned(),
+        blob: ArtifactRef {
+            name: "model".to_owned(),
+            digest: digest_of(b"model"),
+            bytes: units::Bytes(5),
+            directory: true,
+        },
+        run: "recommend-1".parse().unwrap(),
+        step: "train".to_owned(),
+        task: "recommend-1.train.2-17.3".parse().unwrap(),
+        outputs: BTreeMap::from([("rmse".to_owned(), json!(0.25))]),
+        created_at: Timestamp(4_000),
+        announced,
+        owner: announced.then(|| "ranking".into()),
+        depth: announced.then_some(1),
+    }
 }
 
 fn origin() -> Origin {
@@ -228,9 +234,49 @@ fn step_code() -> StepCode {
     }
 }
 
-/// Writes a topology whose change is in progress. The recorded cluster has finished its change.
+/// Returns the pools and stores of a cluster that has retired a region.
+fn places(retired: &str) -> Places {
+    let of = |region: &str| ShapePlaces {
+        pools: vec![ShapePool {
+            name: format!("{region}-batch"),
+            region: region.to_owned(),
+        }],
+        stores: vec![region.to_owned()],
+    };
+    Places {
+        open: of("us"),
+        closed: of(retired),
+        retired: BTreeSet::from([retired.to_owned()]),
+        digest: digest_of(b"s3://example/meson"),
+    }
+}
+
+/// Writes a topology whose change and repair are in progress. The recorded cluster has finished both.
 fn change_of_shape() -> Command {
-    let [removed, leaving, new] = [2, 3, 4].map(NodeId::new);
+    let [repaired, removed, leaving, new] = [1, 2, 3, 4].map(NodeId::new);
+    let repair = Repair {
+        member: Member {
+            folder: FolderId::new(4),
+            ..Member::at("127.0.0.1:7071")
+        },
+        incarnation: "07be".to_owned(),
+        reason: "its data folder is empty".to_owned(),
+        at: Timestamp(4_500),
+        left: BTreeSet::from([0]),
+    };
+    let retirement = PlaceChange {
+        wanted: places("eu"),
+        left: vec![
+            PlaceMove::Announce("close [store.eu]".to_owned()),
+            PlaceMove::Drain {
+                closed: vec!["eu-batch".to_owned()],
+                writing: vec!["us-batch".to_owned()],
+            },
+            PlaceMove::Copy("eu".to_owned()),
+        ],
+        known_at: Some(Timestamp(4_600)),
+        unconfine: true,
+    };
     let change = topology::Change {
         members: BTreeMap::from([(new, Member::at("127.0.0.1:7171"))]),
         leaving: BTreeSet::from([leaving]),
@@ -238,7 +284,7 @@ fn change_of_shape() -> Command {
         voters: vec![BTreeSet::from([new])],
         leaders: BTreeMap::from([(0, new)]),
         is_creating: true,
-        places: None,
+        places: Some(Box::new(retirement)),
         progress: ShapeProgress {
             id: 5,
             done: 1,
@@ -253,6 +299,8 @@ fn change_of_shape() -> Command {
         removed: BTreeSet::from([removed]),
         change: Some(change),
         finished: 2,
+        repairs: BTreeMap::from([(repaired, repair)]),
+        places: Box::new(places("ap")),
         ..Topology::of(Layout::single(1))
     };
     Command::Write {
@@ -328,6 +376,12 @@ fn short_lived_entries() -> Command {
             Change::put("recommend/0/1", 0, &starts).unwrap(),
             Change::put("recommend/0/2", 0, &cause).unwrap(),
             Change::put("ada", 0, &token_record("ada")).unwrap(),
+            // The type of this table is private. It wraps an artifact.
+            Change {
+                key: format!("{}recommend-1/4000/train/model", keys::NEW_ARTIFACTS),
+                revision: 0,
+                value: Some(encode(&artifact_entry("waiting", true)).unwrap().into()),
+            },
         ],
     }
 }
@@ -634,7 +688,7 @@ fn training() -> Vec<RunEvent> {
                 peak_rss_bytes: 600 << 20,
                 cpu_ms: 900,
                 wall_ms: 3_000,
-                start_ms: None,
+                start_ms: Some(400),
                 gpu: Some(GpuUsage {
                     busy_percent: 80,
                     peak_bytes: 6 << 30,
@@ -810,6 +864,40 @@ fn dynamic_calls() -> Vec<RunEvent> {
             at: Timestamp(2_500),
         },
     ]
+}
+
+/// Events of attempts that fail, one for each cause. They follow [`beginning`].
+fn failures() -> Vec<RunEvent> {
+    let (instance, now) = (at(3, &[1]), Timestamp(2_500));
+    let causes = [
+        FailureCause::Exit(3),
+        FailureCause::Signal(9),
+        FailureCause::Preempted(Box::new("recommend-1.train.2-17.3".parse().unwrap())),
+        FailureCause::NotStarted,
+        FailureCause::ChildRun("recommend-1".parse().unwrap()),
+    ];
+    let mut events = Vec::new();
+    for (attempt, cause) in (2..).map(Attempt).zip(causes) {
+        events.push(RunEvent::AttemptStarted {
+            instance: instance.clone(),
+            attempt,
+            at: now,
+        });
+        events.push(RunEvent::AttemptFailed {
+            instance: instance.clone(),
+            attempt,
+            failure: Failure {
+                class: FailureClass::Step,
+                message: "the attempt has failed".to_owned(),
+                retryable: true,
+                cause: Some(cause),
+            },
+            given_up: false,
+            retry_at: Timestamp(9_000),
+            at: now,
+        });
+    }
+    events
 }
 
 /// Events that end the run and retry it.
