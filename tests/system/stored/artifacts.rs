@@ -7,7 +7,7 @@ use meson_tests::{DEADLINE, text, wait_for};
 use super::site::Site;
 
 /// Downloads an artifact, and returns its content.
-fn fetch(site: &Site, arguments: &[&str]) -> String {
+pub(super) fn fetch(site: &Site, arguments: &[&str]) -> String {
     site.mesonctl(&[&["artifacts", "fetch", "--to", "fetched"], arguments].concat());
     let content = fs::read_to_string(site.path("fetched")).unwrap();
     fs::remove_file(site.path("fetched")).unwrap();

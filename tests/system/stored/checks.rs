@@ -4,7 +4,7 @@ use meson_tests::{DEADLINE, find_step, root, wait_for};
 use serde_json::Value;
 
 use super::site::Site;
-use super::{artifacts, continued, dynamic, training};
+use super::{artifacts, chains, continued, dynamic, training};
 
 /// Fields whose values are not stored: sentences for people, and the node that answers.
 const NOT_STORED: [&str; 3] = ["text", "why", "coordinator"];
@@ -28,6 +28,11 @@ pub(super) fn everything_is_there(site: &mut Site) {
         continued::commands_continue(site);
         dynamic::journals_are_replayed(site);
         dynamic::cached_results_are_reused(site);
+    }
+    if site.recorded["runs"]["sleeping"].is_string() {
+        chains::chain_continues(site);
+        dynamic::timer_ends_and_race_keeps_its_order(site);
+        dynamic::declared_types_convert_parameters(site);
     }
 }
 
@@ -67,6 +72,10 @@ fn assert_contains(found: &Value, recorded: &Value, place: &str) {
             for (index, (found, value)) in found.iter().zip(recorded).enumerate() {
                 assert_contains(found, value, &format!("{place} [{index}]"));
             }
+        }
+        // The recorder writes 0.00007 as 7e-05, and `Value` compares the texts of numbers.
+        _ if found.is_f64() && recorded.is_f64() => {
+            assert_eq!(found.as_f64(), recorded.as_f64(), "{place}");
         }
         _ => assert_eq!(found, recorded, "{place}"),
     }

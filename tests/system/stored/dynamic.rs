@@ -66,3 +66,25 @@ pub(super) fn cached_results_are_reused(site: &Site) {
         assert_eq!(result(&ended, last), "Model(shape=(17, 1))", "{ended:#}");
     }
 }
+
+/// The timer of this run has expired since the recording. Its timeout of a century has not.
+pub(super) fn timer_ends_and_race_keeps_its_order(site: &Site) {
+    let ended = site.succeeds(site.run("sleeping"));
+    assert_eq!(result(&ended, "workflow"), "fast slow timeout", "{ended:#}");
+    let attempts = attempts(&ended);
+    assert_eq!(
+        ["quote", "change", "publish"].map(|step| attempts[step]),
+        [2, 1, 1]
+    );
+    assert_eq!(ended["warnings"].as_array().unwrap().len(), 1, "{ended:#}");
+}
+
+pub(super) fn declared_types_convert_parameters(site: &Site) {
+    let params = "days=2026-12-01 at=2026-12-01T06:30Z pair=1,2 rates={\"a\":0.5} is_fast=false mode=b size=SMALL \
+                  file=a.csv rest=[1]";
+    let mut command = vec!["run", "typed"];
+    command.extend(params.split(' ').flat_map(|it| ["--param", it]));
+    let ended = site.succeeds(site.mesonctl(&command).trim());
+    let converted = "01 06 (1, '2') {'a': 0.5} False b SMALL .csv [1]";
+    assert_eq!(result(&ended, "workflow"), converted, "{ended:#}");
+}

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod artifacts;
+mod chains;
 mod checks;
 mod continued;
 mod dynamic;
@@ -11,6 +12,7 @@ mod regions;
 mod residency;
 mod site;
 mod training;
+mod upkeep;
 
 use std::fs;
 use std::os::unix::fs::FileExt;

@@ -4,6 +4,7 @@ use super::checks::answers_are_the_same;
 use super::residency::data_stays_confined;
 use super::site::{Site, releases_with_cluster};
 use super::training::resumes_from_checkpoint;
+use super::upkeep;
 
 /// One registered workflow for each group.
 const WORKFLOWS: [&str; 4] = ["eu_regional", "eu_global", "us_regional", "us_global"];
@@ -14,6 +15,10 @@ fn data_folders_of_each_cluster_continue() {
         let mut site = Site::unpack_cluster(&release);
         site.configure("data-{node}", &[1, 2, 3]);
         cluster_continues(&mut site, &[1, 2, 3]);
+        if site.recorded["repair"].is_object() {
+            upkeep::repaired_node_keeps_its_folder(&site);
+            upkeep::retired_pool_stays_closed(&site);
+        }
     }
 }
 
@@ -35,6 +40,10 @@ fn cluster_continues(site: &mut Site, nodes: &[u64]) {
     }
     site.wait_until_ready();
     answers_are_the_same(site);
+    if site.recorded["runs"]["retired"].is_string() {
+        upkeep::artifact_of_retired_region_is_kept(site);
+        upkeep::second_copy_replaces_the_first(site);
+    }
     for workflow in WORKFLOWS {
         resumes_from_checkpoint(site, site.run(&format!("{workflow} training")));
     }

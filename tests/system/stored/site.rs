@@ -140,14 +140,18 @@ impl Site {
         config + &routes
     }
 
-    /// Returns a pool for each region. All have the same master.
+    /// Returns a pool for each region, also for a retired one. All have the same master.
     fn pool_sections(&self) -> String {
         let (masters, executor) = ([self.pool.master_url()], binaries().join("meson-executor"));
         let pool = config::pool(masters, &executor, ", memory = \"measure\"").unwrap();
         if self.recorded["regions"].is_null() {
             return pool;
         }
-        format!("{pool}region = \"eu\"\n{pool}name = \"us\"\nregion = \"us\"\n")
+        let mut sections = format!("{pool}region = \"eu\"\n");
+        for region in ["us"].into_iter().chain(self.recorded["retired"].as_str()) {
+            writeln!(sections, "{pool}name = {region:?}\nregion = {region:?}").unwrap();
+        }
+        sections
     }
 
     /// Returns `mesond start` or `mesond restore` for a node.
