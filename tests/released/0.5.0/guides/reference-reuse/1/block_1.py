@@ -1,0 +1,7 @@
+data = download()
+folder = make_scratch()
+try:
+    stage(data, folder)
+    return train(folder)
+finally:
+    remove(folder)
