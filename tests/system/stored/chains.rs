@@ -17,6 +17,11 @@ pub(super) fn chain_continues(site: &Site) {
     let failed = site.run("chain failed");
     assert_eq!(written(site, failed, "train", "weights.txt"), "1,2\nhigh\n");
 
+    // The retry comes first, because a new run can upload the recorded chunks again.
+    site.mesonctl(&["retry", failed]);
+    let ended = site.succeeds(failed);
+    assert_eq!(find_step(&ended, "prepare").unwrap()["attempts"], 1);
+
     let continue_with = |file: &str, content: &str| {
         fs::write(site.path("chain").join(file), content).unwrap();
         let command = ["run", "pipeline.py", "--from", failed];
@@ -28,10 +33,6 @@ pub(super) fn chain_continues(site: &Site) {
     site.assert_reused(&site.succeeds(&unread), "prepare", "chain failed");
     site.succeeds(&read);
 
-    // The retry uses the recorded index of chunks, and the recorded changes of `prepare`.
-    site.mesonctl(&["retry", failed]);
-    let ended = site.succeeds(failed);
-    assert_eq!(find_step(&ended, "prepare").unwrap()["attempts"], 1);
     for (run, model) in [
         (unread.as_str(), "1,2\nlow\nnotes\n"),
         (read.as_str(), "3,4\nlow\nnotes\n"),

@@ -35,14 +35,18 @@ fn backup_of_each_cluster_continues() {
 }
 
 fn cluster_continues(site: &mut Site, nodes: &[u64]) {
+    let has_upkeep = site.recorded["runs"]["copied"].is_string();
+    if has_upkeep {
+        upkeep::delete_first_copy(site);
+    }
     for node in nodes {
         site.start(*node);
     }
     site.wait_until_ready();
     answers_are_the_same(site);
-    if site.recorded["runs"]["retired"].is_string() {
+    if has_upkeep {
         upkeep::artifact_of_retired_region_is_kept(site);
-        upkeep::second_copy_replaces_the_first(site);
+        upkeep::second_copy_is_read(site);
     }
     for workflow in WORKFLOWS {
         resumes_from_checkpoint(site, site.run(&format!("{workflow} training")));

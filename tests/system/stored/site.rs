@@ -143,7 +143,9 @@ impl Site {
     /// Returns a pool for each region, also for a retired one. All have the same master.
     fn pool_sections(&self) -> String {
         let (masters, executor) = ([self.pool.master_url()], binaries().join("meson-executor"));
-        let pool = config::pool(masters, &executor, ", memory = \"measure\"").unwrap();
+        // The cache of this machine could have files that the recorded store lacks.
+        let options = format!(", memory = 'measure', cache = {:?}", self.folder.path());
+        let pool = config::pool(masters, &executor, &options).unwrap();
         if self.recorded["regions"].is_null() {
             return pool;
         }

@@ -8,6 +8,9 @@ use serde_json::Value;
 use super::artifacts::fetch;
 use super::site::{Site, files};
 
+/// The content of the file that both stores have.
+const COPIED: &str = "file of us\n";
+
 /// The node must be a voter again, without a further repair.
 pub(super) fn repaired_node_keeps_its_folder(site: &Site) {
     wait_for("all replicas are compared", DEADLINE, || {
@@ -41,11 +44,14 @@ pub(super) fn retired_pool_stays_closed(site: &Site) {
     assert!(is_refused, "{}", text(&refused));
 }
 
-pub(super) fn second_copy_replaces_the_first(site: &Site) {
-    const CONTENT: &str = "file of us\n";
+/// Call this before the nodes start, because they would make a second copy that the record lacks.
+pub(super) fn delete_first_copy(site: &Site) {
     let mut first = files(&site.path("store-us"));
-    first.retain(|_, content| content == CONTENT.as_bytes());
+    first.retain(|_, content| content == COPIED.as_bytes());
     assert_eq!(first.len(), 1, "{first:?}");
     first.keys().for_each(|it| fs::remove_file(it).unwrap());
-    assert_eq!(fetch(site, &["site", "@champion"]), CONTENT);
+}
+
+pub(super) fn second_copy_is_read(site: &Site) {
+    assert_eq!(fetch(site, &["site", "@champion"]), COPIED);
 }
