@@ -64,7 +64,7 @@ data:
     kind = "kubernetes"
     namespace = "meson"
     image = "registry.example/python:3.13"
-    executor.image = "registry.example/meson:0.5"
+    executor.image = "registry.example/meson:0.6"
     pull_secrets = []
     pod_template = "pod.yaml"
     [pool.nodes.general]
@@ -129,7 +129,7 @@ spec:
     metadata:
       labels: { app: meson }
       # A new configuration replaces the Pods.
-      annotations: { checksum/config: "8a2c4fc32dd5158691884137a9fe52079d7054ede5b6a27c228d687289692191" }
+      annotations: { checksum/config: "d068d3e3fc4c127848440b3b74188d7fa4b5313400deb91a309d7bd1d559308f" }
     spec:
       serviceAccountName: meson
       terminationGracePeriodSeconds: 60
@@ -148,7 +148,7 @@ spec:
                 labelSelector: { matchLabels: { app: meson } }
       containers:
         - name: mesond
-          image: registry.example/meson:0.5
+          image: registry.example/meson:0.6
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }

@@ -20,9 +20,10 @@ impl ClusterVersion {
     pub const V3: Self = Self(3);
     pub const V4: Self = Self(4);
     pub const V5: Self = Self(5);
+    pub const V6: Self = Self(6);
 
     /// The newest version that this release knows. New clusters start with it.
-    pub const NEWEST: Self = Self::V5;
+    pub const NEWEST: Self = Self::V6;
 
     /// Returns the first release that knows this version. `None`: it is newer than this release.
     #[must_use]
@@ -33,6 +34,7 @@ impl ClusterVersion {
             3 => Some("0.3.0"),
             4 => Some("0.4.0"),
             5 => Some("0.5.0"),
+            6 => Some("0.6.0"),
             _ => None,
         }
     }
