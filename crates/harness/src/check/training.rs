@@ -34,15 +34,13 @@ pub(super) fn check(history: &History) -> Findings {
     }
     for (run, tasks) in TRAININGS {
         if let Some(at_end) = history.end.runs.get(run) {
-            for event in &at_end.events {
-                let is_own = match &event.failure {
-                    Some(it) => it.class == "step" && it.signal != Some(9),
-                    // Coordinators of release 0.4 send only these words.
-                    None => {
-                        event.text.contains("(uses a retry)") && !event.text.contains("SIGKILL")
-                    }
-                };
-                if is_own && event.kind == "attempt_failed" {
+            for event in at_end
+                .events
+                .iter()
+                .filter(|it| it.kind == "attempt_failed")
+            {
+                let failure = event.failure.as_ref();
+                if failure.is_none_or(|it| it.class == "step" && it.signal != Some(9)) {
                     findings.add(run, format!("failed by itself: {}", event.text));
                 }
             }

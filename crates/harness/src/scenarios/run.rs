@@ -120,9 +120,8 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     }
     let program = plan.bin.join("mesonctl");
     let subjects = Subject::compile(&settings.own, program.clone()).await?;
-    // The previous release and the Pods of Kubernetes do not pass on the moments of attempts.
-    settings.own.gets_aimed_faults &=
-        !subjects.is_empty() && settings.previous.is_none() && settings.kubernetes.is_none();
+    // The Pods of Kubernetes do not pass on the moments of attempts.
+    settings.own.gets_aimed_faults &= !subjects.is_empty() && settings.kubernetes.is_none();
     settings.watches_files =
         settings.own.gets_aimed_faults && subjects.iter().any(Subject::has_several_steps);
     let mut workload = Workload::compile()?
@@ -167,7 +166,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     };
     let limit = Duration::from_millis(settings.recover_ms);
     let mut predictions = Vec::new();
-    if settings.is_copy() && settings.previous.is_none()
+    if settings.is_copy()
         || matches!(
             plan.scenario,
             Scenario::Layout | Scenario::Regions | Scenario::Failovers
