@@ -22,7 +22,7 @@ use tokio::{sync::mpsc, task::spawn_local, time::sleep};
 
 use super::{
     client::FOUNDERS,
-    node::{Link, Release, Request, Services, Start, options},
+    node::{Link, Request, Services, Start, options},
     pool::{Cluster, SimulatedPool},
     world::EPOCH,
 };
@@ -145,7 +145,7 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
         (options.limits.max_load, options.limits.link_window) = (12, 2);
     }
     options.retention.every = DELETE_EVERY;
-    if directory.lock().has_backlogs && start.release == Release::Present {
+    if directory.lock().has_backlogs {
         let limits = &mut options.limits.backlog;
         (limits.ordinary, limits.requests, limits.starts) = (0, 1, 2);
     }

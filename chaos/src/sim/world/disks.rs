@@ -10,11 +10,12 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
 use meson_consensus::{ConsensusNode, FailureKind, FolderId, LogIndex, Shard, ShardId};
+use meson_core::version::ClusterVersion;
 use meson_engine::{machine::stored_version, standby::SET_ASIDE};
 use rand::{RngExt, seq::IndexedRandom};
 
 use super::World;
-use crate::sim::node::{Release, Request, copy_folder, shards};
+use crate::sim::node::{Request, copy_folder, shards};
 
 /// Milliseconds for a repair without further faults.
 const REPAIR: u64 = 120_000;
@@ -105,10 +106,7 @@ impl World {
         let version = replicas
             .filter_map(|it| stored_version(it).now_or_never()?.ok()?)
             .min();
-        if self.disks.is_rewound
-            || !self.is_repaired()
-            || version != Some(Release::Present.version())
-        {
+        if self.disks.is_rewound || !self.is_repaired() || version < Some(ClusterVersion::REPAIR) {
             return Ok(());
         }
         self.stop_aiming()?;
