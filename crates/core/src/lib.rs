@@ -22,7 +22,7 @@
 //!   them.
 //! * [`order`]: which steps wait for which, and the simplest flow with these waits.
 //! * [`owner`]: owners, and what may pass between them.
-//! * [`ids`], [`units`]: types for names, ids, times and sizes. [`text`]: shortens errors.
+//! * [`ids`], [`units`]: types for names, ids, times and sizes. [`text`]: shortens errors, and quotes for a shell.
 //! * [`json`]: stores JSON values in binary messages. [`clock`]: the interface to the wall clock.
 //! * [`version`]: the cluster version, which limits what may be written during an upgrade.
 //!

@@ -1,4 +1,4 @@
-//! Shortens errors.
+//! Shortens errors, and quotes words for a shell.
 
 use std::borrow::Cow;
 
@@ -11,4 +11,10 @@ pub fn without_middle(error: &str, bytes: usize) -> Cow<'_, str> {
     let start = &error[..error.floor_char_boundary(half)];
     let end = &error[error.ceil_char_boundary(error.len() - half)..];
     format!("{start}…{end}").into()
+}
+
+/// Quotes `text` as one word of a POSIX shell:
+/// <https://pubs.opengroup.org/onlinepubs/9799919799/utilities/V3_chap02.html#tag_19_02_02>.
+pub fn shell_word(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use meson_core::text::shell_word;
+
 /// Returns these arguments of the process as a line for a shell, with the seed, and without the values of secrets and tokens.
 pub(crate) fn command(arguments: &[String], seed: u64) -> String {
     let program = arguments.first().and_then(|it| Path::new(it).file_name());
@@ -36,15 +38,15 @@ pub(crate) fn command(arguments: &[String], seed: u64) -> String {
     words.extend(rest.iter().map(String::as_str));
     format!(
         "{program} {}",
-        Vec::from_iter(words.into_iter().map(quoted)).join(" ")
+        Vec::from_iter(words.into_iter().map(quoted_if_needed)).join(" ")
     )
 }
 
-fn quoted(word: &str) -> String {
+fn quoted_if_needed(word: &str) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./=,:@+%".contains(it);
     match !word.is_empty() && word.chars().all(is_plain) {
         true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
+        false => shell_word(word),
     }
 }
 

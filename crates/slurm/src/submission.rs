@@ -13,8 +13,8 @@ pub struct Submission {
     pub name: String,
     /// Shown in the queue.
     pub comment: String,
-    /// Program and arguments. The program replaces the shell, so that it receives the signals for the batch script.
-    pub command: Vec<String>,
+    /// The text of the batch script, for `sh`.
+    pub script: String,
     /// The working directory.
     pub folder: PathBuf,
     /// The file for the output.
@@ -113,8 +113,7 @@ impl Submission {
                 set(name, value);
             }
         }
-        let words: Vec<String> = self.command.iter().map(|word| quoted(word)).collect();
-        set("wrap", &format!("exec {}", words.join(" ")));
+        set("wrap", &self.script);
         arguments.extend_from_slice(&self.options);
         arguments
     }
@@ -136,11 +135,6 @@ pub(crate) fn job_id(stdout: &str) -> Result<JobId, SlurmError> {
         })
 }
 
-/// Quotes a word for the shell.
-fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', "'\\''"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -148,7 +142,7 @@ mod tests {
     fn job() -> Submission {
         Submission {
             name: "a.b.1".to_owned(),
-            command: vec!["/bin/x".to_owned(), "it's 5 $HOME".to_owned()],
+            script: "exec /bin/x '5 $HOME'".to_owned(),
             folder: "/tmp/a%b".into(),
             output: "/tmp/a%b/log".into(),
             partition: "main".to_owned(),
@@ -168,7 +162,7 @@ mod tests {
             "--mem=1M",
             "--chdir=/tmp/a%b",
             "--output=/tmp/a%%b/log",
-            "--wrap=exec '/bin/x' 'it'\\''s 5 $HOME'",
+            "--wrap=exec /bin/x '5 $HOME'",
         ] {
             assert!(arguments.contains(&present.to_owned()), "{arguments:?}");
         }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use meson_core::expression::Piece;
 use meson_core::run::LaunchSpec;
+use meson_core::text::shell_word;
 use meson_core::units::Duration;
 use meson_mesos::types::TaskInfo;
 use meson_protocol::folder::WARNING;
@@ -137,7 +138,7 @@ pub(super) fn describe(
     Ok(Submission {
         name: info.task_id.value.clone(),
         comment: format!("meson {} {}", pool.name, info.name),
-        command,
+        script: script(&command),
         output: folder.join("executor.log"),
         folder: folder.to_owned(),
         partition: pool.partition.clone(),
@@ -206,6 +207,13 @@ fn options_of(spec: &LaunchSpec, allowed: &[String]) -> Result<Vec<String>, Stri
     text.split_whitespace().map(checked).collect()
 }
 
+/// Returns the batch script for a program and its arguments. The program replaces the shell, so that it receives the
+/// signals for the script.
+pub(super) fn script(command: &[String]) -> String {
+    let words = Vec::from_iter(command.iter().map(|it| shell_word(it)));
+    format!("exec {}", words.join(" "))
+}
+
 #[cfg(test)]
 mod tests {
     use meson_core::expression::ResolvedText;
@@ -254,5 +262,11 @@ mod tests {
         ] {
             assert!(options(text).unwrap_err().contains(expected), "{text}");
         }
+    }
+
+    #[test]
+    fn script_passes_each_word_unchanged() {
+        let command = ["/bin/x", "it's 5 $HOME"].map(str::to_owned);
+        assert_eq!(script(&command), r"exec '/bin/x' 'it'\''s 5 $HOME'");
     }
 }

@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::mpsc;
 
 use super::SlurmPool;
+use super::job::script;
 use super::nodes::Nodes;
 use super::session::{Driver, SessionContext};
 use super::spool::Spool;
@@ -146,7 +147,7 @@ async fn refused_jobs(pool: &SlurmPool, slurm: &Slurm) -> Vec<String> {
     for owner in pool.users.by_owner.values().chain([&pool.users.usual]) {
         let job = Submission {
             name: "meson-check".to_owned(),
-            command: vec!["true".to_owned()],
+            script: script(&["true".to_owned()]),
             folder: "/".into(),
             output: "/dev/null".into(),
             partition: pool.partition.clone(),

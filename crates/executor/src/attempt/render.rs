@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use meson_core::expression::{ArtifactRef, Piece, ResolvedText};
+use meson_core::text::shell_word;
 use serde_json::{Value, json};
 
 use crate::attempt::layout::Layout;
@@ -75,7 +76,7 @@ pub fn render(
                 let path = to_text(&artifact.to_value(), local, layout)?;
                 match quoting {
                     Quoting::Plain => out.push_str(&path),
-                    Quoting::Shell => out.push_str(&quote(&path)),
+                    Quoting::Shell => out.push_str(&shell_word(&path)),
                 }
             }
         }
@@ -98,12 +99,6 @@ pub fn to_text(
 /// Returns the artifact that a value is. `None`: the step gets JSON, because the value is none or only a part of one.
 pub fn as_file(value: &Value) -> Option<ArtifactRef> {
     ArtifactRef::from_value(value).filter(|artifact| artifact.as_part().is_none())
-}
-
-/// Quotes `text` as one word of a POSIX shell:
-/// <https://pubs.opengroup.org/onlinepubs/9799919799/utilities/V3_chap02.html#tag_19_02_02>.
-pub fn quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Returns `value` with each artifact in it replaced by its path for the process.
