@@ -104,10 +104,10 @@ pub use output_cache::OutputCache;
 pub use params::Params;
 pub use plan::Plan;
 pub use reads::Reads;
-pub use record::MAX_TAG_BYTES;
 pub use record::{
     AttemptPlacement, Pause, Record, RunHeader, RunState, RunStatus, StepState, TaskPlacement,
 };
+pub use record::{MAX_TAG_BYTES, MAX_TAGS};
 pub use records::{MemoryRecords, RecordOverlay, Records, RecordsMut};
 pub use result::{ResultKey, Reuse, differing};
 pub use reuse::result_key;

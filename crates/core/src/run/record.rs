@@ -58,6 +58,8 @@ pub enum Record {
     Outdated(Vec<(NodeId, String)>),
 }
 
+/// Maximum number of tags of a run.
+pub const MAX_TAGS: usize = 32;
 /// Maximum length of the name and the value of a tag, in bytes.
 pub const MAX_TAG_BYTES: usize = 256;
 

@@ -9,7 +9,7 @@ use meson_core::definition::{Definition, Replication};
 use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::owner::Owner;
 use meson_core::run::view::{self, IterationPage};
-use meson_core::run::{Input, MAX_TAG_BYTES, Origin, RunState, RunStatus};
+use meson_core::run::{Input, MAX_TAG_BYTES, MAX_TAGS, Origin, RunState, RunStatus};
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
 use tokio::time::Instant;
 
@@ -36,9 +36,6 @@ pub struct Submitter {
     /// The name of the token. `None`: this coordinator needs no tokens.
     pub token: Option<String>,
 }
-
-/// Maximum number of tags of a run.
-const MAX_TAGS: usize = 32;
 
 pub(super) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), EngineError> {
     let invalid = |(name, value): (&String, &String)| {

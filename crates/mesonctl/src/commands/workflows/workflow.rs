@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use meson_core::definition::Replication;
+use meson_core::run::MAX_TAGS;
 use meson_dsl::{DrawOptions, RENAMED_ARGUMENT, Warning};
 use meson_protocol::api::{RunAccepted, StartRun, SubmitRun};
 use meson_protocol::shell::Receiver;
@@ -22,9 +23,6 @@ use crate::commands::workflows::registry;
 use crate::commands::workflows::shell::Shell;
 use crate::failure::Failure;
 use crate::output::{plain, show, terminal};
-
-/// See `MAX_TAGS` in crates/engine/src/service/runs.rs.
-const MAX_TAGS: usize = 32;
 
 #[derive(clap::Args)]
 pub(crate) struct CheckArgs {

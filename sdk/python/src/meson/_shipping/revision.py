@@ -12,7 +12,7 @@ from .. import MesonError
 from ..bundle import Bundle
 from .ignored import git, is_versioned
 
-# See `MAX_TAGS` in crates/engine/src/service/runs.rs.
+# See `MAX_TAGS` in crates/core/src/run/record.rs.
 _MAX_TAGS = 32
 # Other ignored files count as data, which a commit need not contain.
 _CODE = (".py", ".star", ".sh", ".r", ".sql")
