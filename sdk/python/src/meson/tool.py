@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import MesonError
 from ._client.terminal import plain
+from ._runtime import PACKAGE
 from ._shipping import frozen, local_packages, revision
 from ._shipping.code import describe
 from ._shipping.project import Project
@@ -53,7 +54,7 @@ def _show_warning(
     line: object = None,
 ) -> None:
     """Prints a warning in the form of mesonctl. A place in Meson itself would not help the user."""
-    is_own = filename.startswith(("<", os.path.join(os.path.dirname(__file__), "")))
+    is_own = filename.startswith(("<", PACKAGE))
     place = "" if is_own else f"{filename.removeprefix(os.path.join(os.getcwd(), ''))}:{lineno}: "
     print(plain(f"warning: {place}{message}"), file=sys.stderr)
 

@@ -12,7 +12,7 @@ from functools import cache
 from types import CodeType, FrameType
 
 from .._graph import source
-from ..placeholders import PACKAGE
+from .._runtime import PACKAGE
 
 # A wrong match only costs one more start of the function.
 _GUARD = re.compile(r"^\s*(finally\b|(async\s+)?with\b|except\s*:)|\b(Cancelled|BaseException)\b", re.MULTILINE)

@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from types import FrameType, FunctionType, MethodType, ModuleType
 from typing import Any
 
-from ..placeholders import PACKAGE, Place, Placeholder
+from .._runtime import PACKAGE
+from ..placeholders import Place, Placeholder
 
 # A value that does not exist, or that only running code could tell.
 MISSING: Any = object()

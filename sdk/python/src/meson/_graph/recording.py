@@ -7,12 +7,13 @@ import warnings
 from typing import TYPE_CHECKING, Any
 
 from .. import MesonError, flow
+from .._runtime import PACKAGE
 from .._runtime.functions import unwrapped
 from .._runtime.warning import warn_user
 from .._shipping.targets import decorators_above
 from .._values.uploads import Uploads
 from ..flow import Recorded
-from ..placeholders import DYNAMIC, PACKAGE, Placeholder, at_line, refusal, user_line
+from ..placeholders import DYNAMIC, Placeholder, at_line, refusal, user_line
 from ..returned import NAME
 from . import catalog, dates, evidence, parameters, returns
 from .branches import Branches, add_choices

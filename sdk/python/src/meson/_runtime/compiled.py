@@ -1,6 +1,8 @@
 """Lets the forks of a template compile each module of the user once.
 
 No attempt gets the files that another one has written, so `__pycache__` would always be empty. Forks do not write it.
+This includes the modules of Meson: with PYTHONDONTWRITEBYTECODE, each start of a dynamic function would compile half
+of them.
 """
 
 from __future__ import annotations
@@ -11,13 +13,12 @@ import marshal
 import os
 from importlib.machinery import SourceFileLoader
 
+from . import PACKAGE
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from types import CodeType
     from typing import Any
-
-# With PYTHONDONTWRITEBYTECODE, each start of a dynamic function would compile half of this package.
-_PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
 
 
 class Compiled:
@@ -35,7 +36,7 @@ class Compiled:
         original, write = SourceFileLoader.source_to_code, SourceFileLoader.set_data
 
         def source_to_code(loader: Any, data: Any, path: Any, *more: Any, **options: Any) -> Any:
-            if type(data) is bytes and type(path) is str and path.startswith((self._work, _PACKAGE)) and not options:
+            if type(data) is bytes and type(path) is str and path.startswith((self._work, PACKAGE)) and not options:
                 return self.code(data, path)
             return original(loader, data, path, *more, **options)
 
@@ -47,7 +48,7 @@ class Compiled:
         SourceFileLoader.source_to_code = source_to_code  # type: ignore[method-assign,assignment]
 
     def code(self, source: bytes, path: str) -> CodeType:
-        if not path.startswith((self._work, _PACKAGE)):
+        if not path.startswith((self._work, PACKAGE)):
             return compile(source, path, "exec", dont_inherit=True)
         # All forks have the same seed for `hash`.
         entry = f"{self._folder}/{hash(path.removeprefix(self._work))}.code"

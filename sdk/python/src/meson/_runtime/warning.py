@@ -1,10 +1,10 @@
 """Warnings for the user."""
 
-import os
 import sys
 import warnings
 
-_PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
+from . import PACKAGE
+
 # The warnings of submissions, which a waiting client does not repeat.
 announced: set[str] = set()
 
@@ -12,6 +12,6 @@ announced: set[str] = set()
 def warn_user(message: str) -> None:
     """Warns at the line of the user that has called Meson."""
     frame, level = sys._getframe(), 1
-    while frame.f_back and frame.f_code.co_filename.startswith(_PACKAGE):
+    while frame.f_back and frame.f_code.co_filename.startswith(PACKAGE):
         frame, level = frame.f_back, level + 1
     warnings.warn(message, stacklevel=level)

@@ -15,6 +15,7 @@ from importlib.util import find_spec, resolve_name
 from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
 
+from .._runtime import PACKAGE
 from .._runtime.functions import is_step
 from . import syntax
 from .worktree import Worktree
@@ -26,7 +27,6 @@ _FILE_ARGUMENTS = {"files", "script", "call", "app", "query"}
 _ANY_NAME = {"globals", "getattr", "vars", "eval", "__dict__"}
 # A larger container of a step is data.
 _MAX_ITEMS = 1_000
-_PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
 
 
 class Mentions:
@@ -81,7 +81,7 @@ class Mentions:
     def _is_own(self, names: dict[str, Any]) -> bool:
         """Returns whether a module belongs to the project, or is a library that uses Meson."""
         file = names.get("__file__") or ""
-        is_user = not file.startswith(_PACKAGE) and (_is_project(file) or any(map(is_step, [*names.values()])))
+        is_user = not file.startswith(PACKAGE) and (_is_project(file) or any(map(is_step, [*names.values()])))
         return names is self._home or (is_user and names.get("__name__") not in ("_meson_observer", "sitecustomize"))
 
     def _of_function(self, function: FunctionType) -> Iterator[Any]:

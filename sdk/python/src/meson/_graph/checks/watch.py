@@ -15,7 +15,8 @@ from types import CodeType, FrameType
 from typing import Any
 
 from ... import MesonError, flow
-from ...placeholders import DYNAMIC, PACKAGE, Place, Placeholder, refusal, source_of
+from ..._runtime import PACKAGE
+from ...placeholders import DYNAMIC, Place, Placeholder, refusal, source_of
 from .. import frames, source
 from ..frames import Scope
 from . import clocks, effects, handlers, questions
