@@ -56,7 +56,7 @@ use meson_core::ids::TaskId;
 use meson_core::matching::{Agent, Outage, Shape};
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::run::Seat;
-use meson_core::run::{FailureCause, FailureClass};
+use meson_core::run::{Failure, FailureCause, FailureClass};
 use tokio::sync::mpsc;
 
 /// A system that has agents and runs tasks on them.
@@ -360,6 +360,15 @@ impl TaskFailure {
     /// Returns an infrastructure failure without a result.
     pub fn infrastructure(message: impl Into<String>) -> Self {
         Self::new(FailureClass::Infrastructure, message.into(), Bytes::new())
+    }
+
+    /// Returns the failure of an attempt that has not started. It counts against no limit.
+    pub fn not_started(message: &str) -> Self {
+        let failure = Failure::not_started(message);
+        Self {
+            cause: failure.cause(),
+            ..Self::new(failure.class, failure.message, Bytes::new())
+        }
     }
 }
 

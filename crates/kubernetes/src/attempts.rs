@@ -8,8 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use meson_broker::manager::{LaunchTask, TaskFailure, TaskReport, TaskUpdate};
 use meson_core::ids::{RunId, TaskId};
 use meson_core::resources::Resources;
-use meson_core::run::Failure;
-use meson_core::run::{FailureCause, Seat};
+use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::pod::PodResult;
 
@@ -235,11 +234,9 @@ impl Attempts {
     pub(crate) fn forbidden(&self, task: &TaskId, actions: &mut Vec<Action>) {
         if !self.all.contains_key(task) {
             // A wait of days can outlast more sessions than a step has infrastructure failures.
-            let mut failure = TaskFailure::infrastructure(format!(
-                "{}the broker began a new session before the Pod was created, which may have waited for a quota",
-                Failure::FREE_IN_0_4
-            ));
-            failure.cause = FailureCause::NotStarted;
+            let failure = TaskFailure::not_started(
+                "the broker began a new session before the Pod was created, which may have waited for a quota",
+            );
             actions.push(report(task, None, TaskReport::Failed(failure)));
         }
     }
@@ -303,11 +300,9 @@ impl Attempts {
                     let step = (task.run.clone(), task.step.clone());
                     self.lifted.insert(step, now.after(LIFT_FOR));
                 }
-                let mut failure = TaskFailure::infrastructure(format!(
-                    "{}the Pod excluded the nodes on which launches fail, and found no other one",
-                    Failure::FREE_IN_0_4
-                ));
-                failure.cause = FailureCause::NotStarted;
+                let failure = TaskFailure::not_started(
+                    "the Pod excluded the nodes on which launches fail, and found no other one",
+                );
                 attempt.ended(task, TaskReport::Failed(failure));
             }
             if let Some(State::Starting(Some(problem))) = &attempt.state
@@ -473,6 +468,7 @@ fn report(task: &TaskId, attempt: Option<&Attempt>, report: TaskReport) -> Actio
 
 #[cfg(test)]
 mod tests {
+    use meson_core::run::FailureCause;
     use meson_protocol::pod::{EndState, PodEnd};
     use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use meson_core::ids::{Attempt, IterPath, RunId, TaskId};
 use meson_core::matching::fits_when_empty;
-use meson_core::run::{Failure, FailureCause, FailureClass};
+use meson_core::run::{Failure, FailureClass};
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::api::Reason;
 use meson_protocol::task::TaskResult;
@@ -214,13 +214,11 @@ impl Broker {
         if let Some(task) = &running {
             role.queue.faults.step_works(site.owner, task, now);
         }
-        let mut named =
-            TaskFailure::infrastructure(format!("the launch failed on {}: {message}", site.host));
-        if is_free {
-            named.cause = FailureCause::NotStarted;
-            named.message.insert_str(0, Failure::FREE_IN_0_4);
-        }
-        Some(named)
+        let named = format!("the launch failed on {}: {message}", site.host);
+        Some(match is_free {
+            true => TaskFailure::not_started(&named),
+            false => TaskFailure::infrastructure(named),
+        })
     }
 
     /// Returns a task that runs on another machine, although a launch of its step has failed on this one.

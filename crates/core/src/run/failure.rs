@@ -6,6 +6,8 @@ use crate::ids::{RunId, TaskId};
 
 /// Release 0.4 does not count an infrastructure failure with these words.
 const DISPLACED: &str = "displaced by ";
+/// Precedes the message of [`FailureCause::NotStarted`] wherever release 0.4 may read it.
+const FREE_IN_0_4: &str = "displaced by other work: ";
 
 /// Why an attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,8 +26,6 @@ pub struct Failure {
 impl Failure {
     /// Longer messages are truncated.
     pub const MAX_MESSAGE_BYTES: usize = 2048;
-    /// Precedes the message of [`FailureCause::NotStarted`] wherever release 0.4 may read it.
-    pub const FREE_IN_0_4: &str = "displaced by other work: ";
 
     /// Returns a retryable failure with the cause [`FailureCause::Other`].
     pub fn new(class: FailureClass, message: impl Into<String>) -> Self {
@@ -34,6 +34,20 @@ impl Failure {
             message: message.into(),
             retryable: true,
             cause: Some(FailureCause::Other),
+        }
+    }
+
+    /// Returns a failure with the cause [`FailureCause::NotStarted`], to be sent to a coordinator. Release 0.4 does not
+    /// read causes, so the message begins with words that have the same effect there.
+    pub fn not_started(message: &str) -> Self {
+        let message = format!("{FREE_IN_0_4}{message}");
+        Self::new(FailureClass::Infrastructure, message).because(FailureCause::NotStarted)
+    }
+
+    /// Removes the words that [`Failure::not_started`] has added for release 0.4.
+    pub fn remove_words_for_0_4(&mut self) {
+        if self.cause == Some(FailureCause::NotStarted) {
+            self.message = self.message.replacen(FREE_IN_0_4, "", 1);
         }
     }
 
@@ -92,7 +106,7 @@ impl Failure {
         let is_free = self.is_free();
         self.cause = None;
         if is_free && !self.is_free() {
-            self.message.insert_str(0, Self::FREE_IN_0_4);
+            self.message.insert_str(0, FREE_IN_0_4);
             let end = self.message.floor_char_boundary(Self::MAX_MESSAGE_BYTES);
             self.message.truncate(end);
         } else if !is_free && self.is_free() {
@@ -140,4 +154,23 @@ pub enum FailureClass {
 impl FailureClass {
     /// The number of kinds.
     pub const COUNT: usize = 4;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn not_started_is_free_also_without_its_cause() {
+        let mut failure = Failure::not_started("no room");
+        let in_0_4 = Failure {
+            cause: None,
+            ..failure.clone()
+        };
+        assert_eq!(in_0_4.message, "displaced by other work: no room");
+        assert!(in_0_4.is_free());
+        failure.remove_words_for_0_4();
+        assert_eq!(failure.message, "no room");
+        assert!(failure.is_free());
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use meson_core::run::{Failure, FailureCause, LaunchSpec};
+use meson_core::run::{Failure, LaunchSpec};
 use meson_protocol::folder::{Claim, TaskFolder};
 use meson_protocol::task::{GangHosts, GangMember};
 use tokio::time::{Instant, sleep};
@@ -57,9 +57,7 @@ pub(crate) async fn meet(
             let message = format!("{missing} of the gang did not start within {minutes} minutes");
             if others_are_queued {
                 // A full cluster must not use up the infrastructure failures of the step.
-                let failure =
-                    TaskFailure::infrastructure(format!("{}{message}", Failure::FREE_IN_0_4));
-                return Err(TaskFailure(failure.0.because(FailureCause::NotStarted)));
+                return Err(TaskFailure(Failure::not_started(&message)));
             }
             return Err(TaskFailure::infrastructure(message));
         }

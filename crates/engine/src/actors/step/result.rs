@@ -118,9 +118,7 @@ fn printable(text: &str) -> String {
 
 /// Removes the words for release 0.4, and truncates the message to its limit, between two characters.
 fn tidy(mut failure: Failure) -> Failure {
-    if failure.cause == Some(FailureCause::NotStarted) {
-        failure.message = failure.message.replacen(Failure::FREE_IN_0_4, "", 1);
-    }
+    failure.remove_words_for_0_4();
     failure.message = printable(&failure.message);
     let mut end = failure.message.len().min(Failure::MAX_MESSAGE_BYTES);
     while !failure.message.is_char_boundary(end) {
