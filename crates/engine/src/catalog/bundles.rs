@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use meson_artifacts::Area;
-use meson_consensus::{Shard, ShardId, shard_of};
+use meson_consensus::Shard;
 use meson_core::definition::Replication;
 use meson_core::ids::RunId;
 use meson_core::residency::Residency;
@@ -25,18 +25,18 @@ use meson_core::version::ClusterVersion;
 
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
-use crate::foundation::layout::{Group, ShardKey};
+use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response, digest_of};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Returns the shard for a bundle in the group with this index.
-fn shard_in(node: &Cluster, group: usize, digest: &str) -> Result<Shard, EngineError> {
+fn shard_for(node: &Cluster, group: usize, digest: &str) -> Result<Shard, EngineError> {
     let topology = node.topology();
-    let id = match Group::numbered(topology.widest().groups()).nth(group) {
-        Some((found, shards)) if group > 0 => {
-            ShardId::new(shards.start + shard_of(digest.as_bytes(), found.shards).get())
-        }
-        _ => topology.shard_of(&ShardKey::bundle(digest)),
+    let layout = topology.widest();
+    // Only the first group hashes the key with its prefix. Stored bundles depend on this difference.
+    let id = match (1..layout.groups().len()).contains(&group) {
+        true => layout.shard_in(group, digest.as_bytes()),
+        false => topology.shard_of(&ShardKey::bundle(digest)),
     };
     node.consensus()
         .shard(id)
@@ -79,11 +79,11 @@ pub(crate) async fn put(
             found,
         });
     }
-    let mut shard = shard_in(node, 0, digest)?;
+    let mut shard = shard_for(node, 0, digest)?;
     if let Some(run) = run
         && node.has_seen_version(ClusterVersion::REGIONAL_DATA).await
     {
-        let near = shard_in(node, group_of(node, run, false), digest)?;
+        let near = shard_for(node, group_of(node, run, false), digest)?;
         // A client of release 0.4 does not state that its run is global, and can do without that region.
         if !node.leaders().is_lost(&near) {
             shard = near;
@@ -131,7 +131,7 @@ pub(crate) async fn keep(
     let group = run
         .filter(|_| has_groups)
         .map(|it| group_of(node, it, is_confined));
-    let shard = shard_in(node, group.unwrap_or_default(), digest)?;
+    let shard = shard_for(node, group.unwrap_or_default(), digest)?;
     if is_in(node, &shard, digest).await? {
         return Ok(());
     }
@@ -155,7 +155,7 @@ async fn read_for_copy(
     let (mut open, mut narrower) = (Vec::new(), Vec::new());
     for group in 0..topology.layout.groups().len() {
         let regions = topology.confined.groups.get(&group);
-        let shard = shard_in(node, group, digest).ok();
+        let shard = shard_for(node, group, digest).ok();
         match regions.is_none_or(|it| residency.is_within(it)) {
             true => open.extend(shard),
             false => narrower.extend(shard),
@@ -199,7 +199,7 @@ fn not_found(digest: &str) -> EngineError {
 
 /// Returns whether the first group has a bundle.
 pub(crate) async fn is_shared(node: &Node, digest: &str) -> Result<bool, EngineError> {
-    is_in(node, &shard_in(node, 0, digest)?, digest).await
+    is_in(node, &shard_for(node, 0, digest)?, digest).await
 }
 
 async fn is_in(node: &Node, shard: &Shard, digest: &str) -> Result<bool, EngineError> {
@@ -213,7 +213,7 @@ type Found = Result<Option<Bytes>, EngineError>;
 /// Returns the shard for a bundle in each group.
 fn all_shards(node: &Cluster, digest: &str) -> Vec<Shard> {
     let groups = 0..node.topology().layout.groups().len();
-    Vec::from_iter(groups.filter_map(|it| shard_in(node, it, digest).ok()))
+    Vec::from_iter(groups.filter_map(|it| shard_for(node, it, digest).ok()))
 }
 
 async fn in_shards(node: &Node, shards: Vec<Shard>, digest: &str) -> Found {

@@ -314,7 +314,7 @@ impl Layout {
     /// Returns the shard of an object.
     #[must_use]
     pub fn shard_of(&self, key: &ShardKey) -> ShardId {
-        self.shard_in(self.group_with(key), key)
+        self.shard_in(self.group_with(key), &key.key)
     }
 
     /// Returns the shards of an object in the groups that its group has replaced, the latest first, and in the first group.
@@ -326,7 +326,7 @@ impl Layout {
             .map(|it| it.group_for(home, replication));
         let mut seen = std::collections::BTreeSet::from([own]);
         let groups = replaced.chain([0]).filter(|it| seen.insert(*it));
-        groups.map(|it| self.shard_in(it, key)).collect()
+        groups.map(|it| self.shard_in(it, &key.key)).collect()
     }
 
     /// Returns the numbers of the shards in the group of an object.
@@ -335,9 +335,10 @@ impl Layout {
         group.map(|(_, shards)| shards).unwrap_or_default()
     }
 
-    fn shard_in(&self, group: usize, key: &ShardKey) -> ShardId {
+    /// Returns the shard that the hash of `key` selects in a group. The group must exist.
+    pub(crate) fn shard_in(&self, group: usize, key: &[u8]) -> ShardId {
         let first: u16 = self.groups[..group].iter().map(|group| group.shards).sum();
-        let within = shard_of(&key.key, self.groups[group].shards);
+        let within = shard_of(key, self.groups[group].shards);
         ShardId::new(first + within.get())
     }
 
