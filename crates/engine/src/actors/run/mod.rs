@@ -62,7 +62,7 @@ use super::messages::{
 use crate::catalog::limits::Hold;
 use crate::foundation::error::EngineError;
 use crate::machine::{self, Command};
-use crate::routing::{Leader, Node};
+use crate::routing::Leader;
 
 /// Pause before the state of a run is loaded again.
 const LOAD_RETRY: Duration = Duration::from_millis(250);
@@ -89,12 +89,7 @@ pub(super) struct RunSeed {
 
 impl RunSeed {
     fn leader(&self) -> Leader {
-        Leader {
-            node: Node::clone(&self.node),
-            shard: self.shard.clone(),
-            term: self.term,
-            replica: None,
-        }
+        Leader::clone(&self.node.leader_in(&self.shard, self.term))
     }
 
     async fn load(&self) -> Result<LoadedRun, EngineError> {
