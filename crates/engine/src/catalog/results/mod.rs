@@ -11,12 +11,10 @@ mod search;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use meson_consensus::Shard;
 use meson_core::ids::TaskId;
 use meson_core::run::judge::Provenance;
 use meson_core::run::{ResultKey, Reuse};
 use meson_core::units::{Duration, Timestamp};
-use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -25,7 +23,7 @@ pub(crate) use self::expiry::delete_unused;
 pub(crate) use self::files::Recipient;
 pub(crate) use self::search::Results;
 use crate::foundation::error::EngineError;
-use crate::machine::{Entry, RESULTS, Reader, Stored, allows};
+use crate::machine::{Entry, RESULTS, Reader, Stored};
 use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Results per series. A new one replaces the one that was not used for the longest time.
@@ -208,9 +206,4 @@ async fn renew(leader: &Leader, found: &Stored<StepResult>) -> Result<(), Engine
         edit.commit().await?;
     }
     Ok(())
-}
-
-/// Returns whether all coordinators can store results. `shard` is the shard of the run.
-async fn are_supported(shard: &Shard) -> bool {
-    allows(shard, ClusterVersion::STORED_RESULTS).await
 }

@@ -6,13 +6,14 @@ use meson_core::owner::Owner;
 use meson_core::residency::Residency;
 use meson_core::run::judge::Provenance;
 use meson_core::run::{ResolvedArtifact, ResultKey, Reuse};
+use meson_core::version::ClusterVersion;
 
-use super::{FindResult, FoundResult, Outputs, PeekResult, PutResult, StepResult, are_supported};
+use super::{FindResult, FoundResult, Outputs, PeekResult, PutResult, StepResult};
 use crate::catalog::artifacts::FindArtifact;
 use crate::catalog::groups::stands_alone;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::ArtifactEntry;
+use crate::machine::{ArtifactEntry, allows};
 use crate::routing::Leader;
 
 /// The results that a run can reuse.
@@ -64,7 +65,7 @@ impl Results {
 
     /// Stores a result, if the cluster version allows it.
     pub(crate) async fn put(&self, call: PutResult) -> Result<(), EngineError> {
-        if !are_supported(&self.leader.shard).await {
+        if !allows(&self.leader.shard, ClusterVersion::STORED_RESULTS).await {
             return Ok(());
         }
         let (shard, series) = self.place(&call.series).await;
@@ -81,7 +82,7 @@ impl Results {
         key: &ResultKey,
         artifacts: &[ResolvedArtifact],
     ) -> Result<Finding, EngineError> {
-        let has_results = are_supported(&self.leader.shard).await;
+        let has_results = allows(&self.leader.shard, ClusterVersion::STORED_RESULTS).await;
         let mut found = match has_results {
             true => self.find_result(key).await?,
             false => Finding::default(),
