@@ -13,11 +13,13 @@
 //!
 //! The committed agent of an attempt names its worker ([`meson_core::run::Seat`]). This is how the next broker finds the attempt.
 //!
+//! * `commit_check`: when to ask whether a success is committed.
 //! * `placing`: the room of idle workers in the matching.
 //! * `requests`: requests of workers.
 //! * `translation`: updates and commands between the attempts and their workers.
 //! * `turns`: which attempts a worker gets ahead. `windows`: the reports of such a worker.
 
+mod commit_check;
 mod placing;
 mod requests;
 mod translation;
@@ -33,6 +35,7 @@ use meson_core::resources::Resources;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::worker::{WindowAnswer, WorkerAnswer};
 
+use self::commit_check::CommitCheck;
 use self::turns::{Durations, Turn};
 use self::windows::Window;
 use super::agents::Room;
@@ -42,8 +45,6 @@ use crate::messages::AttemptState;
 
 /// A worker leaves if it gets no attempt for this time, or if its last result is not committed by then.
 const IDLE: Duration = Duration::from_secs(5);
-/// If a success is not acknowledged after this time, the broker asks its run.
-const CHECK_AFTER: Duration = Duration::from_secs(1);
 /// A worker that should leave is killed after this time.
 const LEAVE_WITHIN: Duration = Duration::from_secs(60);
 /// How long an ended worker is remembered if its terminal update is not acknowledged.
@@ -83,8 +84,8 @@ struct Worker {
     /// The last success that it has reported without a window.
     succeeded: Option<TaskId>,
     is_committed: bool,
-    /// When to ask whether that success is committed. A leader can die between the commit and its acknowledgement.
-    check_at: Option<Timestamp>,
+    /// For that success. It also ends if the worker leaves.
+    check: CommitCheck,
     takes_window: bool,
     /// The description of its next attempt. It is kept until the attempt ends, because an answer may get lost.
     next: Option<Bytes>,
@@ -114,7 +115,7 @@ impl Worker {
             attempts: Vec::new(),
             succeeded: None,
             is_committed: false,
-            check_at: None,
+            check: CommitCheck::default(),
             takes_window: false,
             next: None,
             room: None,
@@ -262,7 +263,10 @@ impl Broker {
         }
         self.ask_about_results(now, out);
         let all = self.workers.all.values();
-        self.workers.next_due = all.flat_map(|it| [it.until, it.check_at]).flatten().min();
+        self.workers.next_due = all
+            .flat_map(|it| [it.until, it.check.due()])
+            .flatten()
+            .min();
     }
 
     /// Notes that an attempt in a worker is not tracked any more.

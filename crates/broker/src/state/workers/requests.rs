@@ -7,7 +7,8 @@ use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 
-use super::{CHECK_AFTER, Phase, Worker};
+use super::commit_check::CommitCheck;
+use super::{Phase, Worker};
 use crate::manager::{TaskReport, TaskUpdate};
 use crate::state::{Broker, Output};
 
@@ -86,8 +87,10 @@ impl Broker {
         });
         (worker.owner, worker.resources) = (known.owner.clone(), known.resources);
         (worker.succeeded, worker.is_committed) = (Some(task), false);
-        worker.check_at = Some(now.after(CHECK_AFTER));
-        self.workers.wake_at(now.after(CHECK_AFTER));
+        worker.check = CommitCheck::start(now);
+        if let Some(due) = worker.check.due() {
+            self.workers.wake_at(due);
+        }
         self.update(update, now, out);
         // An earlier broker has placed another attempt here, and the worker has not received it.
         let worker = self.workers.all.get(&id);
@@ -112,18 +115,37 @@ impl Broker {
         }
         let worker = self.workers.all.get_mut(id);
         if let Some(worker) = worker.filter(|it| it.succeeded.as_ref() == Some(task)) {
-            (worker.is_committed, worker.check_at) = (true, None);
+            worker.is_committed = true;
+            worker.check.end();
             self.answer_worker(id, out);
+        }
+    }
+
+    /// Lets a worker drop the result of an attempt that has ended in its run.
+    pub(in crate::state) fn drop_success(&mut self, task: &TaskId, out: &mut Vec<Output>) {
+        let mut all = self.workers.all.iter();
+        let waiting = all.find(|(_, it)| it.check.is_open() && it.succeeded.as_ref() == Some(task));
+        if let Some(id) = waiting.map(|(id, _)| id.clone()) {
+            self.worker_committed(&id, task, out);
+        }
+        for (id, window) in &mut self.workers.windows {
+            if window.commit(task) {
+                self.workers.changed.insert(id.clone());
+            }
         }
     }
 
     /// Asks the runs about the results that waiting workers have reported a while ago.
     pub(super) fn ask_about_results(&mut self, now: Timestamp, out: &mut Vec<Output>) {
         for worker in self.workers.all.values_mut() {
-            let is_due = worker.check_at.take_if(|at| *at <= now).is_some();
-            if is_due && matches!(worker.phase, Phase::Busy | Phase::Idle) {
-                worker.check_at = Some(now.after(CHECK_AFTER));
-                out.extend(worker.succeeded.clone().map(Output::CheckWanted));
+            if !worker.check.poll(now) {
+                continue;
+            }
+            match worker.phase {
+                Phase::Busy | Phase::Idle => {
+                    out.extend(worker.succeeded.clone().map(Output::CheckWanted))
+                }
+                Phase::Leaving | Phase::Ended(_) => worker.check.end(),
             }
         }
     }

@@ -10,8 +10,9 @@ use meson_core::units::{Duration, Timestamp};
 use meson_protocol::task::MAX_TASK_BYTES;
 use meson_protocol::worker::{MAX_SUCCESSES, Success, WindowAnswer, WindowReport, WorkerAnswer};
 
+use super::commit_check::CommitCheck;
 use super::requests::OWN_UPDATE;
-use super::{CHECK_AFTER, Phase, REMEMBER};
+use super::{Phase, REMEMBER};
 use crate::manager::{TaskReport, TaskUpdate};
 use crate::messages::AttemptState;
 use crate::state::task::TrackedTask;
@@ -42,8 +43,8 @@ pub(super) struct Window {
 #[derive(Debug)]
 struct Reported {
     task: TaskId,
-    /// `None`: it is committed.
-    check_at: Option<Timestamp>,
+    /// It ends with the commit.
+    check: CommitCheck,
 }
 
 impl Window {
@@ -74,13 +75,9 @@ impl Window {
 
     /// Notes the commit of a success. Returns whether it is news.
     pub(super) fn commit(&mut self, task: &TaskId) -> bool {
-        let mut open = self
-            .successes
-            .values_mut()
-            .filter(|it| it.check_at.is_some());
-        open.find(|it| it.task == *task)
-            .and_then(|it| it.check_at.take())
-            .is_some()
+        let mut all = self.successes.values_mut();
+        let open = all.find(|it| it.check.is_open() && it.task == *task);
+        open.map(|it| it.check.end()).is_some()
     }
 
     /// Returns as many unsent attempts as fit into an answer.
@@ -179,15 +176,16 @@ impl Broker {
     ) {
         let window = self.workers.windows.entry(id.clone()).or_default();
         let mut before = std::mem::take(&mut window.successes);
-        let (mut new, later) = (Vec::new(), Some(now.after(CHECK_AFTER)));
+        let mut new = Vec::new();
         for success in successes {
             let mut reported = before.remove(&success.ticket).unwrap_or_else(|| Reported {
                 task: success.task.clone(),
-                check_at: window.found_at.or(later),
+                check: window
+                    .found_at
+                    .map_or_else(|| CommitCheck::start(now), CommitCheck::due_at),
             });
             // The acknowledgement may have gone to an earlier broker, or may have ended with its step actor.
-            if reported.check_at.is_some_and(|at| at <= now) {
-                reported.check_at = later;
+            if reported.check.poll(now) {
                 out.push(Output::CheckWanted(reported.task.clone()));
             }
             window.successes.insert(success.ticket, reported);
@@ -296,21 +294,6 @@ impl Broker {
         }
     }
 
-    /// Lets a worker drop the result of an attempt that has ended in its run.
-    pub(in crate::state) fn drop_success(&mut self, task: &TaskId, out: &mut Vec<Output>) {
-        let mut all = self.workers.all.iter();
-        let waiting =
-            all.find(|(_, it)| it.check_at.is_some() && it.succeeded.as_ref() == Some(task));
-        if let Some(id) = waiting.map(|(id, _)| id.clone()) {
-            self.worker_committed(&id, task, out);
-        }
-        for (id, window) in &mut self.workers.windows {
-            if window.commit(task) {
-                self.workers.changed.insert(id.clone());
-            }
-        }
-    }
-
     /// Answers the reports. Only a worker without work waits for news.
     pub(in crate::state) fn answer_windows(&mut self, now: Timestamp, out: &mut Vec<Output>) {
         for id in std::mem::take(&mut self.workers.changed) {
@@ -330,14 +313,14 @@ impl Broker {
                 || !worker.is_some_and(|it| matches!(it.phase, Phase::Busy | Phase::Idle));
             let is_idle = report.current.is_none() && report.first_waiting.is_none();
             let is_committed = !window.successes.is_empty()
-                && window.successes.values().all(|it| it.check_at.is_none());
+                && window.successes.values().all(|it| !it.check.is_open());
             if is_idle && !closes && !is_committed && window.unsent.is_empty() {
                 continue;
             }
             let committed = window
                 .successes
                 .iter()
-                .filter(|(_, it)| it.check_at.is_none());
+                .filter(|(_, it)| !it.check.is_open());
             let mut attempts = worker.into_iter().flat_map(|it| &it.attempts);
             let answer = WindowAnswer {
                 sequence: report.sequence,
