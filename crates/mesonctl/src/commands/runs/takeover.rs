@@ -1,7 +1,6 @@
 //! `mesonctl run --from`: continues the work of an earlier run with new code.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use meson_core::run::RunCode;
@@ -86,25 +85,34 @@ impl FromArgs {
 }
 
 /// Prints the decisions of a new run, up to the first step that has to run.
-pub(crate) async fn print_start(client: &Client, run: &str, request: &SubmitRun) {
+pub(crate) async fn print_start(
+    client: &Client,
+    run: &str,
+    request: &SubmitRun,
+    printed: &mut Printed,
+) {
     let (path, start) = (format!("/v1/runs/{run}"), Instant::now());
     while let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
         let has_task =
             !detail.taken_over.is_empty() && detail.live.iter().any(|it| it.host.is_some());
         if has_task || detail.run.finished_at.is_some() || start.elapsed() >= PATIENCE {
-            print_new(&detail.taken_over);
+            printed.print_new(&detail.taken_over);
             return note_defaults(client, &detail, request).await;
         }
         sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// Prints the decisions that this command has not printed yet. It must follow only one run.
-pub(crate) fn print_new(lines: &[String]) {
-    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
-    for line in lines.iter().filter(|it| printed.insert((*it).clone())) {
-        eprintln!("{line}");
+/// The decisions of one run that have been printed.
+#[derive(Debug, Default)]
+pub(crate) struct Printed(BTreeSet<String>);
+
+impl Printed {
+    /// Prints the decisions that have not been printed yet.
+    pub(crate) fn print_new(&mut self, lines: &[String]) {
+        for line in lines.iter().filter(|it| self.0.insert((*it).clone())) {
+            eprintln!("{line}");
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::api::client::Client;
 use crate::api::paths::{run_path, workflow_path};
 use crate::commands::runs::logs::{self, LogFilter};
-use crate::commands::runs::takeover::print_new;
+use crate::commands::runs::takeover::Printed;
 use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Arguments;
 use crate::commands::workflows::compile::python;
@@ -110,14 +110,15 @@ pub(crate) async fn run(
         return registry::register(client, compiled, note, options.json).await;
     }
     let arguments = Arguments::read(&[], &[], &compiled.params).await?;
-    let accepted = workflow::send(client, compiled, arguments, &options).await?;
+    let mut printed = Printed::default();
+    let accepted = workflow::send(client, compiled, arguments, &options, &mut printed).await?;
     if args.detach || options.json {
         options.wait = !args.detach;
         return workflow::report(client, &accepted, &options).await;
     }
     let id = accepted.id.as_str();
     eprintln!("run {id}: {}", client.page(id));
-    Box::pin(follow(client, id, &ignored)).await?;
+    Box::pin(follow(client, id, &ignored, printed)).await?;
     if let Some(alias) = &args.promote {
         eprintln!("{alias} names these files");
     }
@@ -125,17 +126,22 @@ pub(crate) async fn run(
 }
 
 /// Prints the log until the run ends, and then its result. Only the log goes to the standard output.
-async fn follow(client: &Client, id: &str, ignored: &[String]) -> Result<(), Failure> {
+async fn follow(
+    client: &Client,
+    id: &str,
+    ignored: &[String],
+    mut printed: Printed,
+) -> Result<(), Failure> {
     let all = LogFilter::default();
     let mut log = Box::pin(logs::follow(client, id, &all));
     tokio::select! {
-        printed = &mut log => printed?,
-        _ = print_taken_over(client, id) => log.await?,
+        ended = &mut log => ended?,
+        _ = print_taken_over(client, id, &mut printed) => log.await?,
     }
     let RunDetail {
         run, taken_over, ..
     } = client.waiting_for(id).get(&run_path(id)?, &[]).await?;
-    print_new(&taken_over);
+    printed.print_new(&taken_over);
     let has_files = run
         .steps
         .iter()
@@ -186,10 +192,10 @@ fn unsent(ignored: &[String], error: &str) -> Option<String> {
 }
 
 /// Prints what the run has taken over from an earlier one.
-async fn print_taken_over(client: &Client, id: &str) -> Result<(), Failure> {
+async fn print_taken_over(client: &Client, id: &str, printed: &mut Printed) -> Result<(), Failure> {
     tokio::time::sleep(PATIENCE).await;
     let path = run_path(id)?;
     let detail: RunDetail = client.get(&path, &[]).await?;
-    print_new(&detail.taken_over);
+    printed.print_new(&detail.taken_over);
     Ok(())
 }

@@ -13,6 +13,7 @@ use crate::api::client::Client;
 use crate::api::paths::{run_path, valid_name};
 use crate::commands::runs::gates::{parameter, value};
 use crate::commands::runs::logs::{self, LogFilter};
+use crate::commands::runs::takeover::Printed;
 use crate::commands::runs::watch;
 use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Params;
@@ -70,7 +71,8 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
         }
     }
     compiled.definition = alone::alone(&compiled.definition, &step, &values).map_err(refuse)?;
-    let accepted = workflow::send(client, compiled, arguments, &SubmitOptions::default()).await?;
+    let (options, mut printed) = (SubmitOptions::default(), Printed::default());
+    let accepted = workflow::send(client, compiled, arguments, &options, &mut printed).await?;
     let id = accepted.id.as_str();
     let patient = client.waiting_for(id);
     let detail = if json {

@@ -15,7 +15,7 @@ use crate::api::client::Client;
 use crate::api::paths::workflow_path;
 use crate::api::transfers::place_of;
 use crate::commands::runs::gates::parameter;
-use crate::commands::runs::takeover::{self, FromArgs};
+use crate::commands::runs::takeover::{self, FromArgs, Printed};
 use crate::commands::runs::watch;
 use crate::commands::workflows::compile::arguments::{Arguments, Params};
 use crate::commands::workflows::compile::{Workflow, compile, python_file, warn};
@@ -198,7 +198,14 @@ async fn submit(
 ) -> Result<(), Failure> {
     let (compiled, arguments) = prepare(client, file, params).await?;
     warn(&compiled.warnings);
-    let accepted = send(client, compiled, arguments, &options).await?;
+    let accepted = send(
+        client,
+        compiled,
+        arguments,
+        &options,
+        &mut Printed::default(),
+    )
+    .await?;
     report(client, &accepted, &options).await
 }
 
@@ -208,6 +215,7 @@ pub(crate) async fn send(
     compiled: Workflow,
     arguments: Arguments,
     options: &SubmitOptions,
+    printed: &mut Printed,
 ) -> Result<RunAccepted, Failure> {
     // The client gets the run id first, so that it can repeat the submission without starting a second run.
     let definition = &compiled.definition;
@@ -256,7 +264,7 @@ pub(crate) async fn send(
         shell.give(Receiver::Run(&accepted.id))?;
     }
     if request.from.is_some() && !options.json {
-        takeover::print_start(client, accepted.id.as_str(), &request).await;
+        takeover::print_start(client, accepted.id.as_str(), &request, printed).await;
     }
     Ok(accepted)
 }
