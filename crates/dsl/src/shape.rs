@@ -93,7 +93,9 @@ pub(crate) fn collect_steps(child: &Child, steps: &mut Vec<Arc<StepDef>>) {
 pub(crate) fn templates(step: &mut Step) -> Vec<&mut String> {
     let mut all: Vec<&mut Template> = Vec::new();
     match &mut step.kind {
-        StepKind::Noop | StepKind::Builtin(_) | StepKind::Command(Command::Batches(_)) => {}
+        StepKind::Noop
+        | StepKind::Builtin(_)
+        | StepKind::Command(Command::Batches(_) | Command::Passing) => {}
         StepKind::Command(Command::Shell(text)) => all.push(text),
         StepKind::Command(Command::Argv(argv) | Command::Function(argv)) => all.extend(argv),
         StepKind::Docker {

@@ -1,6 +1,9 @@
 //! The process of a step.
 //!
-//! All releases store and send a function or a step of batches as its command line. It is converted when it is read or written.
+//! All releases store and send a function, a step of batches or a passing step as its command line. It is converted when it
+//! is read or written.
+
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -10,6 +13,12 @@ use crate::expression::Template;
 
 /// The program that calls a Python function.
 pub(crate) const CALL_FUNCTION: [&str; 3] = ["python3", "-m", "meson.call"];
+/// The command line of [`Command::Passing`].
+pub(crate) static PASS_VALUE: LazyLock<Vec<Template>> = LazyLock::new(|| {
+    ["python3", "-m", "meson.returned"]
+        .map(Template::literal)
+        .into()
+});
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
@@ -21,6 +30,8 @@ pub enum Command {
     /// A Python function: `FILE:FUNCTION`, and perhaps options as JSON.
     Function(Vec<Template>),
     Batches(Batching),
+    /// Passes on the value that a Python workflow returns, chooses or promotes. A plain value needs no process.
+    Passing,
 }
 
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -46,6 +57,7 @@ impl Command {
         let mut jobs = [Batching::Divide, Batching::Join].into_iter();
         match words.strip_prefix(&CALL_FUNCTION.map(Template::literal)) {
             Some(call @ [_, ..]) => Self::Function(call.to_vec()),
+            _ if words == *PASS_VALUE => Self::Passing,
             _ => jobs
                 .find(|it| it.argv() == words)
                 .map_or(Self::Argv(words), Self::Batches),
@@ -71,6 +83,7 @@ impl From<Command> for Stored {
                 Self::Argv([CALL_FUNCTION.map(Template::literal).into(), call].concat())
             }
             Command::Batches(job) => Self::Argv(job.argv()),
+            Command::Passing => Self::Argv(PASS_VALUE.clone()),
         }
     }
 }
@@ -82,5 +95,22 @@ impl Batching {
             StepKind::Command(Command::Batches(job)) => Some(job),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn passing_step_is_stored_as_its_command_line() {
+        let stored = json!({"argv": ["python3", "-m", "meson.returned"]});
+        let read = |it| serde_json::from_value::<Command>(it).unwrap();
+        assert_eq!(json!(Command::Passing), stored);
+        assert_eq!(read(stored), Command::Passing);
+        let longer = json!({"argv": ["python3", "-m", "meson.returned", "x"]});
+        assert!(matches!(read(longer), Command::Argv(_)));
     }
 }

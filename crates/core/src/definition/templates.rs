@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Command, Step, StepKind};
+use super::{Command, PASS_VALUE, Step, StepKind};
 use crate::expression::{Reference, Template};
 use crate::owner::Owner;
 
@@ -21,6 +21,8 @@ impl Step {
             StepKind::Command(Command::Function(call)) => all.extend(numbered("call", call)),
             StepKind::Command(Command::Shell(text)) => all.push(("run".to_owned(), text)),
             StepKind::Command(Command::Argv(argv)) => all.extend(numbered("argv", argv)),
+            // Stored digests of called workflows contain these words.
+            StepKind::Command(Command::Passing) => all.extend(numbered("argv", &PASS_VALUE)),
             StepKind::Docker {
                 image,
                 args,

@@ -14,7 +14,7 @@ use super::records::Records;
 use super::result::Reuse;
 use super::scope::Scope;
 use super::state::{header, status, step_record};
-use crate::definition::{Batching, Command, Step, StepKind};
+use crate::definition::{Batching, Command, PASS_VALUE, Step, StepKind};
 use crate::expression::{CompiledTemplate, EvalError, Piece, ResolvedText, ShellText, Template};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::owner::Owner;
@@ -403,6 +403,7 @@ impl Resolver<'_> {
             StepKind::Command(Command::Argv(argv)) => LaunchKind::Argv(self.list(argv)?),
             StepKind::Command(Command::Function(call)) => LaunchKind::Function(self.list(call)?),
             StepKind::Command(Command::Batches(job)) => LaunchKind::Argv(self.list(&job.argv())?),
+            StepKind::Command(Command::Passing) => LaunchKind::Argv(self.list(&PASS_VALUE)?),
             StepKind::Docker {
                 image,
                 args,

@@ -12,7 +12,6 @@ use crate::ids::Instance;
 use crate::run::launch::Resolver;
 use crate::run::scope::Scope;
 
-const PROGRAM: [&str; 3] = ["python3", "-m", "meson.returned"];
 const RESULT: &str = "result";
 /// The process stores a deeper value as a file.
 const MAX_DEPTH: u32 = 100;
@@ -21,11 +20,8 @@ impl Transition<'_> {
     /// Returns the outputs of such a step. `None`: it needs its process.
     pub(super) fn passed_value(&self, instance: &Instance) -> Option<BTreeMap<String, Value>> {
         let step = self.plan.step(instance.node)?;
-        let StepKind::Command(Command::Argv(words)) = &step.kind else {
-            return None;
-        };
         // In a loop, one transition could end any number of them.
-        if !words.iter().map(|it| it.0.as_str()).eq(PROGRAM)
+        if !matches!(step.kind, StepKind::Command(Command::Passing))
             || step.inputs.contains_key("as_file")
             || !instance.path.0.is_empty()
         {
