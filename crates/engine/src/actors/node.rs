@@ -10,17 +10,21 @@ use meson_actors::SendError;
 use meson_consensus::{Shard, ShardId, Term};
 use meson_core::ids::RunId;
 use serde::Serialize;
+use tokio::sync::Notify;
 
 use super::cleanup::CleanupQueue;
 use super::load::Load;
 use super::messages::{EnsureActor, GuardianRef, RunRef};
 use super::progress::ProgressTable;
+use super::refusals::Refusals;
 use crate::catalog::limits::Lines;
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::machine::Reader;
 use crate::pools::BrokerDirectory;
 use crate::routing::updates::Updates;
-use crate::routing::{Declared, Handler, Leader, Node, ShardCall};
+use crate::routing::{Declared, Handler, Leader, Node, OnReplicas, ReadCall, ShardCall};
 
 /// Pause before a message to an actor that is starting is repeated.
 pub(super) const RETRY: Duration = Duration::from_millis(10);
@@ -45,6 +49,9 @@ struct Inner {
     untraced: Untraced,
     lines: Arc<Lines>,
     load: Arc<Load>,
+    outbox: Notify,
+    refusals: Refusals,
+    retention: Notify,
 }
 
 impl Deref for ActorNode {
@@ -67,6 +74,9 @@ impl ActorNode {
             untraced: Arc::default(),
             lines: Arc::default(),
             load: Load::new(node.limits().max_load, node.metrics()),
+            outbox: Notify::new(),
+            refusals: Refusals::default(),
+            retention: Notify::new(),
         });
         Self { node, inner }
     }
@@ -99,6 +109,20 @@ impl ActorNode {
 
     pub(crate) fn load(&self) -> &Arc<Load> {
         &self.inner.load
+    }
+
+    /// Wakes the job that registers artifacts.
+    pub(crate) fn outbox_work(&self) -> &Notify {
+        &self.inner.outbox
+    }
+
+    pub(crate) fn refusals(&self) -> &Refusals {
+        &self.inner.refusals
+    }
+
+    /// Wakes the retention before its next round: a run was deleted, or the cluster version was raised.
+    pub(crate) fn retention_work(&self) -> &Notify {
+        &self.inner.retention
     }
 
     pub(super) fn lines(&self) -> &Arc<Lines> {
@@ -144,12 +168,7 @@ impl ActorNode {
     /// Returns this coordinator as the leader of a shard in a known term.
     pub(super) fn leader_in(&self, shard: &Shard, term: Term) -> ActorLeader {
         let (node, shard) = (self.node.clone(), shard.clone());
-        self.clone().lead(Leader {
-            node,
-            shard,
-            term,
-            replica: None,
-        })
+        self.clone().lead(Leader { node, shard, term })
     }
 
     pub(crate) fn lead(self, leader: Leader) -> ActorLeader {
@@ -213,5 +232,13 @@ impl<C: ShardCall<ActorLeader>> ShardCall for Attached<C> {
 
     async fn serve(self, leader: Leader) -> Result<C::Reply, EngineError> {
         self.0.serve(self.1.lead(leader)).await
+    }
+}
+
+impl<C: OnReplicas> OnReplicas for Attached<C> {}
+
+impl<C: ReadCall> ReadCall for Attached<C> {
+    fn read(self, reader: &Reader, cluster: &Cluster) -> Result<C::Reply, EngineError> {
+        self.0.read(reader, cluster)
     }
 }

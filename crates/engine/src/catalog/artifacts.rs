@@ -3,9 +3,10 @@
 use meson_core::owner::Owner;
 use meson_core::version::ClusterVersion;
 
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::machine::{ArtifactEntry, Command, Reader, version_of};
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ReadCall, ShardCall, on_replicas, shard_call};
 
 shard_call! {
     /// Registers an artifact.
@@ -50,11 +51,7 @@ impl ShardCall for OfferArtifact {
 
 /// Reads the registry, with the artifacts that were offered before.
 async fn read(leader: &Leader) -> Result<Reader, EngineError> {
-    // A read of a replica has no term, and must not wait for other regions.
-    let term = leader.shard.leadership().borrow().term;
-    if leader.term == term {
-        leader.node.offers().settled(leader.shard.id()).await;
-    }
+    leader.node.offers().settled(leader.shard.id()).await;
     leader.read().await
 }
 
@@ -73,7 +70,15 @@ impl ShardCall for FindArtifact {
     const ACTION: &'static str = "look up an artifact";
 
     async fn serve(self, leader: Leader) -> Result<Option<ArtifactEntry>, EngineError> {
-        let found = read(&leader).await?.artifacts_with(&self.name, &self.id)?;
+        self.read(&read(&leader).await?, &leader.node)
+    }
+}
+
+on_replicas!(FindArtifact);
+
+impl ReadCall for FindArtifact {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Option<ArtifactEntry>, EngineError> {
+        let found = reader.artifacts_with(&self.name, &self.id)?;
         let of = |owner: Option<&Owner>| found.iter().find(|it| it.owner.as_ref() == owner);
         let found = match &self.owner {
             Some(owner) => of(Some(owner)).or_else(|| of(None)),

@@ -26,8 +26,8 @@ use meson_core::version::ClusterVersion;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Command, Response, digest_of};
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::machine::{Command, Reader, Response, digest_of};
+use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// Returns the shard for a bundle in the group with this index.
 fn shard_for(node: &Cluster, group: usize, digest: &str) -> Result<Shard, EngineError> {
@@ -350,7 +350,15 @@ impl ShardCall for ReadBundle {
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Option<Bytes>, EngineError> {
-        leader.read().await?.bundle(&self.digest)
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(ReadBundle);
+
+impl ReadCall for ReadBundle {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Option<Bytes>, EngineError> {
+        reader.bundle(&self.digest)
     }
 }
 

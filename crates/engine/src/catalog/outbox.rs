@@ -45,9 +45,7 @@ pub(crate) async fn add(leader: &Leader, entry: ArtifactEntry) -> Result<(), Eng
         entry.run, entry.created_at.0, entry.task, entry.name
     );
     let change = Change::put(&name, 0, &Record(Box::new(entry)))?;
-    leader.write(vec![change]).await?;
-    leader.node.outbox_work().notify_one();
-    Ok(())
+    leader.write(vec![change]).await.map(drop)
 }
 
 /// Moves the records of a shard to the registry. After an error, some are left.

@@ -4,10 +4,11 @@ use meson_core::owner::{Owner, OwnerSettings, Owners};
 use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Change, Entry, Reader, require, version_of};
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// Maximum number of owners with other settings than the default ones.
 const MAX_OWNERS: usize = 1_000;
@@ -47,7 +48,15 @@ impl ShardCall for ReadOwners {
     const ACTION: &'static str = "read the settings of owners";
 
     async fn serve(self, leader: Leader) -> Result<Owners, EngineError> {
-        in_replica(&leader.read().await?)
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(ReadOwners);
+
+impl ReadCall for ReadOwners {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Owners, EngineError> {
+        in_replica(reader)
     }
 }
 

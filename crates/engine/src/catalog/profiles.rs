@@ -12,9 +12,11 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::MissingShard;
 use tracing::warn;
 
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::machine::Reader;
+use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// A new run waits at most this long for the profiles of a shard. It also learns from its own first
 /// steps.
@@ -34,10 +36,15 @@ impl ShardCall for ReadProfiles {
     const ACTION: &'static str = "read the resource usage of steps";
 
     async fn serve(self, leader: Leader) -> Result<Vec<(String, Profile)>, EngineError> {
-        leader
-            .read()
-            .await?
-            .profiles(&self.workflow, self.owner.as_ref())
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(ReadProfiles);
+
+impl ReadCall for ReadProfiles {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Vec<(String, Profile)>, EngineError> {
+        reader.profiles(&self.workflow, self.owner.as_ref())
     }
 }
 

@@ -14,10 +14,11 @@ use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Cluster;
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Change, Entry, Stored};
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::machine::{Change, Entry, Reader, Stored};
+use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// Maximum number of secrets in a cluster.
 const MAX_SECRETS: usize = 4_096;
@@ -118,7 +119,15 @@ impl ShardCall for ListSecrets {
     const ACTION: &'static str = "list the secrets";
 
     async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
-        leader.read().await?.entries("", None, usize::MAX)
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(ListSecrets);
+
+impl ReadCall for ListSecrets {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Self::Reply, EngineError> {
+        reader.entries("", None, usize::MAX)
     }
 }
 
@@ -202,7 +211,14 @@ impl ShardCall for ReadSealed {
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
-        let reader = leader.read().await?;
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(ReadSealed);
+
+impl ReadCall for ReadSealed {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Self::Reply, EngineError> {
         let known = reader.entries::<SecretEntry>("", None, usize::MAX)?;
         let mut found = BTreeMap::new();
         for name in self.names {

@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::owners;
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
-use crate::machine::{Stored, require};
+use crate::machine::{Reader, Stored, require};
 use crate::routing::inbox::unexpected;
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// How long a new run waits for the newest signal of a shard. An election is shorter.
 const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,11 +49,15 @@ impl ShardCall for PeekNewestSignal {
     const ACTION: &'static str = "read the number of the newest signal";
 
     async fn serve(self, leader: Leader) -> Result<Option<u64>, EngineError> {
-        Ok(leader
-            .read()
-            .await?
-            .entry::<Newest>("")?
-            .map(|it| it.value.0))
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(PeekNewestSignal);
+
+impl ReadCall for PeekNewestSignal {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Option<u64>, EngineError> {
+        Ok(reader.entry::<Newest>("")?.map(|it| it.value.0))
     }
 }
 

@@ -6,19 +6,20 @@ use futures::future::join_all;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
+use crate::actors::ActorNode;
 use crate::catalog::outbox;
 use crate::foundation::supervision::{AtLimit, Jobs};
-use crate::routing::{Leader, Node};
+use crate::routing::Leader;
 
 /// Time until the next try, and until a new leader finds the records of the former one.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Starts the job. It runs until the engine shuts down.
-pub(crate) fn start(jobs: &Jobs, node: &Node) {
+pub(crate) fn start(jobs: &Jobs, node: &ActorNode) {
     jobs.start("register artifacts", AtLimit::Rest, node.clone(), run);
 }
 
-async fn run(node: Node) {
+async fn run(node: ActorNode) {
     loop {
         let mut deliveries = Vec::new();
         for shard in node.shards().iter().skip(node.shared_shards().len()) {

@@ -49,4 +49,13 @@ macro_rules! shard_call {
     };
 }
 
-pub(crate) use shard_call;
+/// Registers a [`ReadCall`](super::ReadCall) for the requests of other coordinators to a replica.
+macro_rules! on_replicas {
+    ($Call:ident) => {
+        impl $crate::routing::OnReplicas for $Call {}
+
+        inventory::submit!($crate::routing::Handler::of_read::<$Call>());
+    };
+}
+
+pub(crate) use {on_replicas, shard_call};

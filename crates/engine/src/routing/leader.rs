@@ -17,8 +17,6 @@ pub(crate) struct Leader {
     pub(crate) node: Node,
     pub(crate) shard: Shard,
     pub(crate) term: Term,
-    /// The state of a replica that serves a read in place of the leader; see [`Node::read`].
-    pub(crate) replica: Option<Reader>,
 }
 
 impl Leader {
@@ -29,26 +27,12 @@ impl Leader {
             node: node.clone(),
             shard: shard.clone(),
             term: now.term,
-            replica: None,
         })
-    }
-
-    /// Returns a stand-in for the leader that reads this state. No leader has its term, so it cannot write.
-    pub(super) fn of_replica(node: &Node, shard: &Shard, replica: Reader) -> Self {
-        Self {
-            node: node.clone(),
-            shard: shard.clone(),
-            term: Term::new(0),
-            replica: Some(replica),
-        }
     }
 
     /// Reads the state with everything that was committed before this call.
     pub(crate) async fn read(&self) -> Result<Reader, EngineError> {
-        match &self.replica {
-            Some(replica) => Ok(replica.clone()),
-            None => Reader::latest(&self.shard).await,
-        }
+        Reader::latest(&self.shard).await
     }
 
     /// Fails while the disks of the shard are below their reserve. For writes that no active run needs.

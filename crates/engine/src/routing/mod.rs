@@ -12,7 +12,7 @@
 //! A call is repeated until a leader has answered or its time limit is over. So all calls must be
 //! idempotent: runs have ids, and bundles and artifacts have names.
 //!
-//! [`Node::read`] serves a call from a replica in this region; see [`replicas`].
+//! [`Node::read`] serves a [`ReadCall`] from a replica in this region; see [`replicas`].
 
 mod declare;
 pub(crate) mod inbox;
@@ -22,8 +22,8 @@ mod message;
 pub(crate) mod node;
 mod offers;
 mod publish;
+mod read;
 mod receive;
-mod refusals;
 mod replicas;
 mod send;
 pub(crate) mod updates;
@@ -31,10 +31,11 @@ pub(crate) mod updates;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::declare::shard_call;
+pub(crate) use self::declare::{on_replicas, shard_call};
 pub(crate) use self::leader::{Leader, moved};
 pub(crate) use self::message::{DONE, Declared, ReceivedCall};
 pub(crate) use self::node::Node;
+pub(crate) use self::read::{OnReplicas, ReadCall};
 pub(crate) use self::receive::{Handler, Serve, receive};
 pub(crate) use self::send::ShardCall;
 

@@ -4,12 +4,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use meson_consensus::{ConsensusNode, ShardId};
-use tokio::sync::{Notify, broadcast};
+use tokio::sync::broadcast;
 
 use super::inbox::Inboxes;
 use super::leases::Leases;
 use super::offers::Offers;
-use super::refusals::Refusals;
 use super::updates::RunUpdates;
 use crate::cluster::Cluster;
 use crate::foundation::options::EngineOptions;
@@ -33,9 +32,6 @@ struct Inner {
     inboxes: Inboxes,
     leases: Leases,
     offers: Offers,
-    outbox: Notify,
-    refusals: Refusals,
-    retention: Notify,
 }
 
 impl Deref for Node {
@@ -54,9 +50,6 @@ impl Node {
             inboxes: Inboxes::default(),
             leases: Leases::default(),
             offers: Offers::default(),
-            outbox: Notify::new(),
-            refusals: Refusals::default(),
-            retention: Notify::new(),
         };
         Self {
             cluster: Cluster::new(consensus, options),
@@ -77,11 +70,6 @@ impl Node {
         &self.inner.changes
     }
 
-    /// Wakes the retention before its next round: a run was deleted, or the cluster version was raised.
-    pub(crate) fn retention_work(&self) -> &Notify {
-        &self.inner.retention
-    }
-
     pub(crate) fn inboxes(&self) -> &Inboxes {
         &self.inner.inboxes
     }
@@ -92,14 +80,5 @@ impl Node {
 
     pub(crate) fn offers(&self) -> &Offers {
         &self.inner.offers
-    }
-
-    /// Wakes the job that registers artifacts.
-    pub(crate) fn outbox_work(&self) -> &Notify {
-        &self.inner.outbox
-    }
-
-    pub(crate) fn refusals(&self) -> &Refusals {
-        &self.inner.refusals
     }
 }

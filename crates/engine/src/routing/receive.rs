@@ -1,10 +1,11 @@
 //! Finds the implementation of a call that another coordinator has sent.
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use serde::de::DeserializeOwned;
 
-use super::message::{NamedReply, ReceivedCall};
+use super::message::{Declared, NamedReply, ReceivedCall};
+use super::read::{ReadCall, Replica};
 use super::{Leader, ShardCall};
 use crate::cluster::wire::{self, LeaderAnswer, LeaderCall};
 use crate::foundation::error::EngineError;
@@ -22,6 +23,7 @@ pub(crate) struct Handler<L> {
 }
 
 inventory::collect!(Handler<Leader>);
+inventory::collect!(Handler<Replica>);
 
 impl<L: Send + 'static> Handler<L> {
     pub(crate) const fn of<C: ShardCall<L> + DeserializeOwned>() -> Self {
@@ -30,6 +32,22 @@ impl<L: Send + 'static> Handler<L> {
             #[cfg(test)]
             reply_name: C::REPLY_NAME,
             read: read::<L, C>,
+        }
+    }
+}
+
+impl Handler<Replica> {
+    pub(crate) const fn of_read<C: ReadCall + DeserializeOwned>() -> Self {
+        Self {
+            name: C::NAME,
+            #[cfg(test)]
+            reply_name: C::REPLY_NAME,
+            read: |request| {
+                let call: C = arguments(request)?;
+                Ok(Box::new(|replica| {
+                    Box::pin(ready(replica.serve(call).and_then(encode::<C>)))
+                }))
+            },
         }
     }
 }
@@ -47,14 +65,21 @@ fn read<L: Send + 'static, C>(request: &[u8]) -> Result<Serve<L>, EngineError>
 where
     C: ShardCall<L> + DeserializeOwned,
 {
+    let call: C = arguments(request)?;
+    Ok(Box::new(|leader| {
+        Box::pin(async { encode::<C>(call.serve(leader).await?) })
+    }))
+}
+
+fn arguments<C: DeserializeOwned>(request: &[u8]) -> Result<C, EngineError> {
     let request: LeaderCall<ReceivedCall<C>> = wire::decode("a request of a coordinator", request)?;
     let LeaderCall::Shard { call, .. } = request;
-    Ok(Box::new(|leader| {
-        Box::pin(async {
-            let reply = NamedReply::<C>(call.arguments.serve(leader).await?);
-            wire::encode("a reply to a coordinator", &LeaderAnswer::Shard(reply))
-        })
-    }))
+    Ok(call.arguments)
+}
+
+fn encode<C: Declared>(reply: C::Reply) -> Result<Bytes, EngineError> {
+    let reply = LeaderAnswer::Shard(NamedReply::<C>(reply));
+    wire::encode("a reply to a coordinator", &reply)
 }
 
 #[cfg(test)]

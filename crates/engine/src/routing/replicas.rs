@@ -17,9 +17,9 @@ use meson_core::version::ClusterVersion;
 use serde::de::IgnoredAny;
 use tokio::time::{Instant, sleep};
 
-use super::leader::Leader;
 use super::message::{NamedCall, NamedReply, ReceivedCall};
 use super::node::Node;
+use super::read::{ReadCall, Replica};
 use super::receive::receive;
 use super::send::ShardCall;
 use crate::cluster::wire::{self, LeaderAnswer, LeaderCall, PeerAnswer, PeerCall};
@@ -36,7 +36,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Serves a call that only reads. `what` names the object for an error, like `workflow train`.
-    pub(crate) async fn read<C: ShardCall>(
+    pub(crate) async fn read<C: ShardCall + ReadCall>(
         &self,
         key: &ShardKey,
         call: C,
@@ -46,7 +46,7 @@ impl Node {
     }
 
     /// Does the same for a call whose reply shows whether the replica has the object.
-    pub(crate) async fn read_if<C: ShardCall>(
+    pub(crate) async fn read_if<C: ShardCall + ReadCall>(
         &self,
         key: &ShardKey,
         call: C,
@@ -80,7 +80,7 @@ impl Node {
     }
 
     /// Returns the reply of a current replica in this region. `None`: there is none, or the call has failed.
-    pub(crate) async fn read_current<C: ShardCall>(
+    pub(crate) async fn read_current<C: ShardCall + ReadCall>(
         &self,
         shard: &Shard,
         call: &C,
@@ -89,7 +89,7 @@ impl Node {
     }
 
     /// Does the same with a replica that may lag, for facts that never change.
-    pub(crate) async fn read_stale<C: ShardCall>(
+    pub(crate) async fn read_stale<C: ShardCall + ReadCall>(
         &self,
         shard: &Shard,
         call: &C,
@@ -125,7 +125,7 @@ impl Node {
     }
 
     /// Serves a call from a replica in this region. `None`: it has none that is current, or with `may_lag` none at all.
-    pub(crate) async fn ask_region<C: ShardCall>(
+    pub(crate) async fn ask_region<C: ShardCall + ReadCall>(
         &self,
         shard: &Shard,
         call: &C,
@@ -136,7 +136,7 @@ impl Node {
         }
         if self.has_whole_replica(shard) {
             let replica = self.replica(shard, may_lag).await?;
-            return Some(call.clone().serve(replica).await);
+            return Some(replica.serve(call.clone()));
         }
         let request = LeaderCall::Shard {
             shard: shard.id().get(),
@@ -202,17 +202,18 @@ impl Node {
             .filter(|it| self.has_whole_replica(it))
             .ok_or_else(unusable)?;
         let replica = self.replica(&shard, may_lag).await.ok_or_else(unusable)?;
-        let serve = receive::<Leader>(&call.name, request).ok_or_else(unusable)??;
+        let serve = receive::<Replica>(&call.name, request).ok_or_else(unusable)??;
         serve(replica).await
     }
 
-    async fn replica(&self, shard: &Shard, may_lag: bool) -> Option<Leader> {
+    async fn replica(&self, shard: &Shard, may_lag: bool) -> Option<Replica> {
         // An empty replica would report that no owner is private.
         stored_version(shard).await.ok()??;
         let reader = match may_lag {
             true => Reader::local(shard).await.ok()?,
             false => self.current_replica(shard).await?,
         };
-        Some(Leader::of_replica(self, shard, reader))
+        let cluster = self.cluster().clone();
+        Some(Replica { reader, cluster })
     }
 }

@@ -49,7 +49,6 @@ impl Node {
                 node: self.clone(),
                 shard: shard.clone(),
                 term: now.term,
-                replica: None,
             };
             tokio::select! {
                 changed = leadership.wait_for(|next| *next != now) => if changed.is_err() { return },

@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{ID_ALPHABET, Layout, ShardKey, TAG_BYTES};
 use crate::machine::{Change, Generation, Reader, version_of};
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// Characters after the name of the workflow in an id that is derived from a hash.
 const HASHED: usize = 26;
@@ -224,7 +224,14 @@ impl ShardCall for LacksFormerId {
     const ACTION: &'static str = "look for the run in its former group of shards";
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
-        let reader = leader.read().await?;
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(LacksFormerId);
+
+impl ReadCall for LacksFormerId {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<bool, EngineError> {
         let stored = reader
             .entry::<Generation>(Generation::NAME)?
             .unwrap_or_default();

@@ -7,6 +7,7 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, Loss, NodeView, RepairView, ShardView};
 
 use super::Engine;
+use crate::actors::ActorLeader;
 use crate::cluster::monitor::reachable_among;
 use crate::cluster::shape::losses;
 use crate::cluster::stall::{DiskState, STALLED};
@@ -166,7 +167,8 @@ impl Engine {
         let to = self.node.options().newest_version;
         upgrade::check(&self.node, to).await?;
         for shard in self.node.shards() {
-            self.node.call_shard(shard, RaiseVersion { to }).await?;
+            let call = self.node.attach(RaiseVersion { to });
+            self.node.call_shard(shard, call).await?;
         }
         tracing::info!(version = %to, "cluster version raised");
         self.node.peer_table().set_version(Some(to));
@@ -295,10 +297,10 @@ shard_call! {
     };
 }
 
-impl ShardCall for RaiseVersion {
+impl ShardCall<ActorLeader> for RaiseVersion {
     const ACTION: &'static str = "raise the cluster version";
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         upgrade::check(&leader.node, self.to).await?;
         let command = Command::RaiseVersion { to: self.to };
         leader.commit(&command, Self::ACTION).await?;

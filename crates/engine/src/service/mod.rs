@@ -136,7 +136,7 @@ impl Engine {
         jobs.start(name, AtLimit::FailNode, cluster, monitor::run);
         crate::jobs::reshape::start(&jobs, &node);
         crate::jobs::copies::start(&jobs, &node);
-        retention::start(&jobs, &node, node.cleanup());
+        retention::start(&jobs, &node);
         crate::jobs::former_ids::start(&jobs, &node);
         signals::start(&jobs, &node, node.signals());
         crate::jobs::artifacts::start(&jobs, &node);

@@ -262,7 +262,7 @@ impl Engine {
             });
         }
         let call = DeleteRun { run: run.clone() };
-        self.node.call(&ShardKey::run(run), call).await
+        self.node.ask(&ShardKey::run(run), call).await
     }
 
     /// Returns a run with its steps and live attempts.

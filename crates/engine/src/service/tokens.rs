@@ -8,10 +8,11 @@ use meson_protocol::api::{CreateToken, Role, TokenView};
 use meson_protocol::token::{DataPlace, NamedToken, check_name, is_sign_on, offline_expiry};
 
 use super::{Engine, sign_on};
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Reader, Response, TokenRecord};
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// Time limit for the check of a token on the shard's leader.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -282,7 +283,15 @@ impl ShardCall for FindToken {
     const ACTION: &'static str = "check the token";
 
     async fn serve(self, leader: Leader) -> Result<Option<TokenRecord>, EngineError> {
-        find(&leader.read().await?, &self.name)
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(FindToken);
+
+impl ReadCall for FindToken {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Option<TokenRecord>, EngineError> {
+        find(reader, &self.name)
     }
 }
 

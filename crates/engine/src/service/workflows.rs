@@ -19,15 +19,16 @@ use meson_protocol::api::{
 use super::Engine;
 use super::lists::Coverage;
 use super::runs::{Submitter, check_tags};
-use crate::actors::submit;
+use crate::actors::{ActorLeader, submit};
 use crate::admission::{Submission, accept};
 use crate::catalog::copies::{before_response, files_in_json};
 use crate::catalog::secrets;
+use crate::cluster::Cluster;
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::jobs::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow, read_version};
 use crate::machine::{Reader, Stored};
-use crate::routing::{Json, Leader, ShardCall, shard_call};
+use crate::routing::{Json, Leader, ReadCall, ShardCall, on_replicas, shard_call};
 use crate::runs::ids;
 use crate::runs::summary::summary;
 
@@ -247,10 +248,10 @@ impl Engine {
         limit: usize,
     ) -> Result<Page<WorkflowView>, EngineError> {
         let limit = self.page_size(limit);
-        let call = ListWorkflows {
+        let call = self.node.attach(ListWorkflows {
             after: after.map(str::to_owned),
             limit: limit + 1,
-        };
+        });
         let (pages, _) = self.call_shared_shards(&call, Coverage::Whole).await?;
         let mut items: Vec<WorkflowView> = pages.into_iter().flatten().collect();
         items.sort_by(|a, b| a.name.cmp(&b.name));
@@ -275,11 +276,7 @@ impl Engine {
         let mut found = [
             match shard.is_some_and(|it| self.node.leaders().is_lost(&it)) {
                 true => self.registered(workflow).await?,
-                false => {
-                    self.node
-                        .call(&key, ShowWorkflow { workflow: name })
-                        .await?
-                }
+                false => self.node.ask(&key, ShowWorkflow { workflow: name }).await?,
             },
         ];
         self.add_recent_runs(&mut found).await?;
@@ -292,9 +289,9 @@ impl Engine {
     /// # Errors
     /// The region does not know the workflow, or the shard is unavailable.
     pub async fn workflow_here(&self, workflow: &str) -> Result<WorkflowView, EngineError> {
-        let call = ShowWorkflow {
+        let call = self.node.attach(ShowWorkflow {
             workflow: workflow.to_owned(),
-        };
+        });
         if let Some(shard) = self.node.shard_at(&ShardKey::workflow(workflow)) {
             let may_lag = self.node.leaders().is_lost(&shard);
             if let Some(reply) = Box::pin(self.node.ask_region(&shard, &call, may_lag)).await {
@@ -306,13 +303,13 @@ impl Engine {
 
     /// Returns a registered workflow without its runs.
     async fn registered(&self, workflow: &str) -> Result<WorkflowView, EngineError> {
-        let call = ShowWorkflow {
+        let call = self.node.attach(ShowWorkflow {
             workflow: workflow.to_owned(),
-        };
+        });
         self.read_workflow(workflow, call).await
     }
 
-    async fn read_workflow<C: ShardCall>(
+    async fn read_workflow<C: ShardCall + ReadCall>(
         &self,
         workflow: &str,
         call: C,
@@ -661,9 +658,8 @@ pub(super) fn workflow_view(stored: Stored<WorkflowEntry>) -> WorkflowView {
     }
 }
 
-/// Returns the view of a workflow. If one of its runs waits for room, that is its problem.
-fn view_with_refusal(leader: &Leader, stored: Stored<WorkflowEntry>) -> WorkflowView {
-    let mut view = workflow_view(stored);
+/// If a run of the workflow waits for room, makes that its problem.
+fn with_refusal(leader: &ActorLeader, mut view: WorkflowView) -> WorkflowView {
     if let Some(reason) = leader.node.refusals().of(leader.shard.id(), &view.name) {
         view.problem = Some(format!("a run waits for room: {reason}"));
     }
@@ -689,13 +685,13 @@ shard_call! {
     } -> Vec<WorkflowView>;
 }
 
-impl ShardCall for ListWorkflows {
+impl ShardCall<ActorLeader> for ListWorkflows {
     const ACTION: &'static str = "list workflows";
 
-    async fn serve(self, leader: Leader) -> Result<Vec<WorkflowView>, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<Vec<WorkflowView>, EngineError> {
         let reader = leader.read().await?;
         let page = reader.entries("", self.after.as_deref(), self.limit)?;
-        let view = |it| view_with_refusal(&leader, it);
+        let view = |it| with_refusal(&leader, workflow_view(it));
         Ok(page.into_iter().map(view).collect())
     }
 }
@@ -706,13 +702,21 @@ shard_call! {
     } -> WorkflowView;
 }
 
-impl ShardCall for ShowWorkflow {
+impl ShardCall<ActorLeader> for ShowWorkflow {
     const ACTION: &'static str = "show the workflow";
 
-    async fn serve(self, leader: Leader) -> Result<WorkflowView, EngineError> {
-        let found = leader.read().await?.entry(&self.workflow)?;
+    async fn serve(self, leader: ActorLeader) -> Result<WorkflowView, EngineError> {
+        Ok(with_refusal(&leader, leader.serve_read(self).await?))
+    }
+}
+
+on_replicas!(ShowWorkflow);
+
+impl ReadCall for ShowWorkflow {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<WorkflowView, EngineError> {
+        let found = reader.entry(&self.workflow)?;
         found
-            .map(|it| view_with_refusal(&leader, it))
+            .map(workflow_view)
             .ok_or(EngineError::WorkflowNotFound {
                 workflow: self.workflow,
             })
@@ -763,7 +767,14 @@ impl ShardCall for ListVersions {
     const ACTION: &'static str = "list the versions";
 
     async fn serve(self, leader: Leader) -> Result<Vec<VersionView>, EngineError> {
-        let reader = leader.read().await?;
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(ListVersions);
+
+impl ReadCall for ListVersions {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<Vec<VersionView>, EngineError> {
         let prefix = format!("{}/", self.workflow);
         let versions = reader.entries::<VersionEntry>(&prefix, None, usize::MAX)?;
         if versions.is_empty() {
@@ -789,13 +800,20 @@ impl ShardCall for ShowVersion {
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Json<VersionDetail>, EngineError> {
-        let reader = leader.read().await?;
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(ShowVersion);
+
+impl ReadCall for ShowVersion {
+    fn read(self, reader: &Reader, cluster: &Cluster) -> Result<Json<VersionDetail>, EngineError> {
         let workflow = self.workflow;
         let Some(stored) = reader.entry::<WorkflowEntry>(&workflow)? else {
             return Err(EngineError::WorkflowNotFound { workflow });
         };
         let number = self.version.unwrap_or(stored.value.version);
-        match read_version(&reader, leader.node.definitions(), &workflow, number)? {
+        match read_version(reader, cluster.definitions(), &workflow, number)? {
             Some(version) => Ok(Json(VersionDetail {
                 version: version_view(version.entry),
                 definition: (*version.definition).clone(),

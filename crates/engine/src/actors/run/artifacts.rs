@@ -21,6 +21,7 @@ use tracing::warn;
 
 use super::RunActor;
 use super::inbox::PendingInput;
+use crate::actors::ActorLeader;
 use crate::catalog::artifacts::PutArtifact;
 use crate::catalog::copies::files_in;
 use crate::catalog::groups::stands_alone;
@@ -30,7 +31,7 @@ use crate::catalog::results::{FindResult, Outputs, PutResult, Recipient, Results
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{ArtifactEntry, allows};
-use crate::routing::{Leader, ShardCall};
+use crate::routing::ShardCall;
 
 /// Earlier results whose files one run checks at a time.
 pub(super) const CHECKS: usize = 32;
@@ -177,8 +178,9 @@ impl RunActor {
         ctx: &mut Context<Self>,
     ) {
         let results = self.results();
+        let leader = self.seed.node.leader_in(&self.seed.shard, self.seed.term);
         let registered = async move {
-            join_all(new.artifacts.iter().map(|it| register(&results.leader, it))).await;
+            join_all(new.artifacts.iter().map(|it| register(&leader, it))).await;
             // A run that reuses the result registers no artifacts, so they come first.
             let has_provenance =
                 allows(&results.leader.shard, ClusterVersion::OBSERVED_READS).await;
@@ -259,9 +261,10 @@ impl RunActor {
 }
 
 /// Completes when an artifact is in the registry, or in the outbox of its run's shard.
-async fn register(leader: &Leader, entry: &ArtifactEntry) {
+async fn register(leader: &ActorLeader, entry: &ArtifactEntry) {
     if stands_alone(&leader.node, &leader.shard).await {
-        return retry(PutArtifact::ACTION, || outbox::add(leader, entry.clone())).await;
+        retry(PutArtifact::ACTION, || outbox::add(leader, entry.clone())).await;
+        return leader.node.outbox_work().notify_one();
     }
     let key = ShardKey::artifact(&entry.name, &entry.id);
     let call = PutArtifact(Box::new(entry.clone()));

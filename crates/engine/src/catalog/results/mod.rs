@@ -22,9 +22,10 @@ use self::expiry::Edit;
 pub(crate) use self::expiry::delete_unused;
 pub(crate) use self::files::Recipient;
 pub(crate) use self::search::Results;
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::machine::{Entry, RESULTS, Reader, Stored};
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// Results per series. A new one replaces the one that was not used for the longest time.
 const PER_SERIES: usize = 50;
@@ -184,10 +185,17 @@ impl ShardCall for PeekResult {
     const ACTION: &'static str = "search for the result of a step";
 
     async fn serve(self, leader: Leader) -> Result<FoundResult, EngineError> {
-        let reader = leader.read().await?;
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(PeekResult);
+
+impl ReadCall for PeekResult {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<FoundResult, EngineError> {
         match reader.entry::<StepResult>(&entry_name(&self.0))? {
             Some(found) => Ok(FoundResult::hit(found.value)),
-            None => FoundResult::miss(&self.0, &reader),
+            None => FoundResult::miss(&self.0, reader),
         }
     }
 }

@@ -44,7 +44,7 @@ use tokio::time::Instant;
 use self::runs::LastSweep;
 pub(crate) use self::runs::{Delete, DeleteRun, active_parent};
 pub(crate) use self::search::IsIdle;
-use crate::actors::cleanup::CleanupQueue;
+use crate::actors::ActorNode;
 use crate::catalog::results;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
@@ -58,20 +58,24 @@ use crate::routing::{Leader, Node, ShardCall};
 const FIRST_SEARCH: Duration = Duration::from_secs(3_600);
 
 /// Starts the tasks of this module. They run until the engine shuts down.
-pub(crate) fn start(jobs: &Jobs, node: &Node, logs: &CleanupQueue) {
-    let receivers = logs.take_receivers();
+pub(crate) fn start(jobs: &Jobs, node: &ActorNode) {
+    let receivers = node.cleanup().take_receivers();
     if let (Some((ended, short)), Some(stores)) = (receivers, &node.options().stores) {
         let input = (stores.clone(), Arc::new(Mutex::new(ended)));
         jobs.start("merge logs", AtLimit::Rest, input, logs::merge);
-        let input = (node.clone(), stores.clone(), Arc::new(Mutex::new(short)));
+        let input = (
+            Node::clone(node),
+            stores.clone(),
+            Arc::new(Mutex::new(short)),
+        );
         jobs.start("mark incomplete logs", AtLimit::Rest, input, logs::mark);
     }
     jobs.start("delete old data", AtLimit::Rest, node.clone(), run);
     let name = "free replaced checkpoints";
-    jobs.start(name, AtLimit::Rest, node.clone(), checkpoints::run);
+    jobs.start(name, AtLimit::Rest, Node::clone(node), checkpoints::run);
 }
 
-async fn run(node: Node) {
+async fn run(node: ActorNode) {
     let retention = node.options().retention;
     let mut interval = tokio::time::interval(retention.every);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -89,7 +93,7 @@ async fn run(node: Node) {
         sweeps.resize(shards.len(), LastSweep::default());
         let mut deletions = Vec::new();
         for (shard, last) in shards.iter().zip(&mut sweeps) {
-            deletions.push(delete(node.clone(), shard.clone(), is_interval, last));
+            deletions.push(delete(Node::clone(&node), shard.clone(), is_interval, last));
         }
         join_all(deletions).await;
         let searches = match node.shard_at(&ShardKey::cluster()) {

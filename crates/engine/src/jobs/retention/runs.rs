@@ -11,6 +11,7 @@ use meson_core::units::Timestamp;
 
 use super::earliest_now;
 use super::sweep::Sweep;
+use crate::actors::ActorLeader;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Deleted, Deletion, Reader, Response};
@@ -35,10 +36,10 @@ shard_call! {
     };
 }
 
-impl ShardCall for DeleteRun {
+impl ShardCall<ActorLeader> for DeleteRun {
     const ACTION: &'static str = "delete the run";
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let run = self.run;
         let ended_at = {
             let reader = leader.read().await?;
@@ -58,7 +59,7 @@ impl ShardCall for DeleteRun {
             run: run.clone(),
             ended_at,
         }];
-        match Delete(items).serve(leader.clone()).await?[..] {
+        match Delete(items).serve(Leader::clone(&leader)).await?[..] {
             [Deleted::All | Deleted::Part] => {
                 leader.node.retention_work().notify_one();
                 Ok(())

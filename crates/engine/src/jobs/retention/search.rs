@@ -29,10 +29,11 @@ use super::earliest_now;
 use super::ownership::own_stores;
 use super::runs::Delete;
 use crate::catalog::artifacts::ListArtifacts;
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{ArtifactEntry, Command, Deletion, DigestPage};
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::machine::{ArtifactEntry, Command, Deletion, DigestPage, Reader};
+use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 const SEARCH: &str = "search for unused data";
 
@@ -83,7 +84,15 @@ impl ShardCall for IsIdle {
     const ACTION: &'static str = "look up a piece";
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
-        leader.read().await?.is_idle(&self.digest)
+        leader.serve_read(self).await
+    }
+}
+
+on_replicas!(IsIdle);
+
+impl ReadCall for IsIdle {
+    fn read(self, reader: &Reader, _: &Cluster) -> Result<bool, EngineError> {
+        reader.is_idle(&self.digest)
     }
 }
 
