@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use meson_tests::{needs, root, text};
@@ -30,8 +30,8 @@ impl Checkout {
         self.0.path().join(name)
     }
 
-    /// Returns the code that the script writes, or its error.
-    fn build(&self, profile: &str, variables: &[(&str, &str)]) -> Result<String, String> {
+    /// Returns the folder that the script selects, or its error.
+    fn build(&self, profile: &str, variables: &[(&str, &str)]) -> Result<PathBuf, String> {
         let output = Command::new(self.path("script"))
             .env("CARGO_MANIFEST_DIR", self.path("clone/crates/mesond"))
             .env("OUT_DIR", self.path("out"))
@@ -40,16 +40,18 @@ impl Checkout {
             .envs(variables.iter().copied())
             .output()
             .unwrap();
-        match output.status.success() {
-            true => Ok(std::fs::read_to_string(self.path("out/interface.rs")).unwrap()),
-            false => Err(text(&output)),
+        let printed = text(&output);
+        if !output.status.success() {
+            return Err(printed);
         }
+        let mut lines = printed.lines();
+        let folder = lines.find_map(|it| it.strip_prefix("cargo::rustc-env=MESON_WEB_FOLDER="));
+        Ok(self.path("clone/crates/mesond").join(folder.unwrap()))
     }
+}
 
-    fn files(&self) -> String {
-        let mut find = Command::new("find");
-        text(&find.arg(self.path("clone")).output().unwrap())
-    }
+fn files(folder: &Path) -> String {
+    text(&Command::new("find").arg(folder).output().unwrap())
 }
 
 #[test]
@@ -58,13 +60,14 @@ fn release_build_makes_the_interface_outside_the_clone() {
         return;
     }
     let checkout = Checkout::new();
-    let before = checkout.files();
-    let code = checkout.build("release", &[("NODE_ENV", "production")]);
-    let code = code.unwrap();
-    for part in ["out/web/dist/index.html", "path: \"/assets/", ".js.br"] {
-        assert!(code.contains(part), "{part} in {code}");
+    let before = files(&checkout.path("clone"));
+    let folder = checkout.build("release", &[("NODE_ENV", "production")]);
+    assert_eq!(folder, Ok(checkout.path("out/web/dist")));
+    let built = files(&folder.unwrap());
+    for part in ["out/web/dist/index.html", "dist/assets/", ".js.br"] {
+        assert!(built.contains(part), "{part} in {built}");
     }
-    assert_eq!(checkout.files(), before);
+    assert_eq!(files(&checkout.path("clone")), before);
 }
 
 #[test]
@@ -77,10 +80,11 @@ fn release_build_without_npm_fails_unless_the_user_opts_out() {
     }
     let error = checkout.build("release", &[("MESON_WEB_INTERFACE", "no")]);
     assert!(error.unwrap_err().contains("invalid value \"no\""));
-    for code in [
+    for folder in [
         checkout.build("release", &[no_npm, ("MESON_WEB_INTERFACE", "none")]),
         checkout.build("debug", &[no_npm]),
     ] {
-        assert!(code.unwrap().contains("no-interface/index.html"));
+        let page = folder.unwrap().join("index.html");
+        assert!(page.ends_with("no-interface/index.html") && page.is_file());
     }
 }

@@ -10,6 +10,7 @@
 //!
 //! Imports point down this list:
 //!
+//! * [`start`]: the command line.
 //! * [`adapters`]: the loop of tasks, for a Mesos agent, a Slurm job and a Kubernetes Pod.
 //! * [`worker`]: runs the attempts of one task, and gets further ones from the broker.
 //! * [`task`]: runs one attempt, from its folder to its result.
@@ -35,6 +36,7 @@ pub mod process;
 pub mod runtimes;
 pub mod settings;
 pub mod setup;
+pub mod start;
 pub mod task;
 pub mod telemetry;
 pub mod worker;

@@ -1,6 +1,6 @@
-//! Lists the files of the web interface for `src/interface.rs`, so that they become part of `mesond`.
+//! Selects the folder of the web interface. `src/main.rs` makes its files a part of `mesond`.
 //!
-//! The first of these rules that applies selects the files:
+//! The first of these rules that applies selects the folder:
 //!
 //! 1. With `MESON_WEB_INTERFACE=none`: the folder `no-interface`, with a page that explains how to get the interface.
 //! 2. `web/dist`, if `cargo xtask web` has built it.
@@ -9,16 +9,19 @@
 
 mod npm;
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::{env, fs, io};
+use std::{env, io};
 
 const CHOICE: &str = "MESON_WEB_INTERFACE";
+const PLACEHOLDER: &str = "no-interface";
 
 fn main() -> ExitCode {
-    match write_list() {
-        Ok(()) => ExitCode::SUCCESS,
+    match select_folder() {
+        Ok(folder) => {
+            println!("cargo::rustc-env=MESON_WEB_FOLDER={}", folder.display());
+            ExitCode::SUCCESS
+        }
         Err(error) => {
             eprintln!("cannot build the web interface: {error}");
             ExitCode::FAILURE
@@ -26,71 +29,25 @@ fn main() -> ExitCode {
     }
 }
 
-fn write_list() -> io::Result<()> {
-    let target = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
-    let folder = select_folder(&target)?;
-    let mut files = Vec::new();
-    list(&folder, &mut files)?;
-    files.sort();
-    let mut code = "&[\n".to_owned();
-    for file in &files {
-        code.push_str(&describe(&folder, file)?);
-    }
-    code.push(']');
-    fs::write(target.join("interface.rs"), code)
-}
-
-/// Returns the folder with the files of the interface. Builds them below `target` if necessary.
-fn select_folder(target: &Path) -> io::Result<PathBuf> {
-    let own = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
-    let web = own.join("../../web");
-    let built = web.join("dist");
-    let placeholder = own.join("no-interface");
-    // Cargo would run this program again each time if `dist` did not exist.
-    let watched = if built.exists() { &built } else { &web };
-    for folder in [watched, &placeholder] {
-        println!("cargo::rerun-if-changed={}", folder.display());
-    }
+/// Returns the folder with the files of the interface, as a path from this package. Builds them if necessary.
+fn select_folder() -> io::Result<PathBuf> {
+    let folder = |variable| PathBuf::from(env::var_os(variable).unwrap_or_default());
+    let web = folder("CARGO_MANIFEST_DIR").join("../../web");
     println!("cargo::rerun-if-env-changed={CHOICE}");
     match env::var(CHOICE).unwrap_or_default().as_str() {
-        "none" => Ok(placeholder),
-        "" if built.join("index.html").is_file() => Ok(built),
-        "" if env::var("PROFILE").is_ok_and(|profile| profile == "release") => {
-            npm::build(&web, &target.join("web"))
+        "none" => Ok(PLACEHOLDER.into()),
+        // The compiler watches these files. After each run of this script, cargo compiles the whole package again.
+        "" if web.join("dist/index.html").is_file() => Ok("../../web/dist".into()),
+        "" => {
+            // Not `dist`: cargo would run this script each time, as long as that folder does not exist.
+            println!("cargo::rerun-if-changed={}", web.display());
+            match env::var("PROFILE").as_deref() {
+                Ok("release") => npm::build(&web, &folder("OUT_DIR").join("web")),
+                _ => Ok(PLACEHOLDER.into()),
+            }
         }
-        "" => Ok(placeholder),
         other => Err(io::Error::other(format!(
             "{CHOICE} has the invalid value {other:?}; set it to \"none\", or remove it"
         ))),
     }
-}
-
-/// Lists the files of a folder and its folders. Compressed copies belong to their files.
-fn list(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if path.is_dir() {
-            list(&path, files)?;
-        } else if !name.starts_with('.') && !name.ends_with(".br") {
-            files.push(path);
-        }
-    }
-    Ok(())
-}
-
-/// Returns the code of a `WebFile`.
-fn describe(folder: &Path, file: &Path) -> io::Result<String> {
-    let path = file.strip_prefix(folder).unwrap_or(file).display();
-    let compressed = PathBuf::from(format!("{}.br", file.display()));
-    let brotli = match compressed.is_file() {
-        true => format!("Some(include_bytes!({compressed:?}))"),
-        false => "None".to_owned(),
-    };
-    let mut hash = DefaultHasher::new();
-    fs::read(file)?.hash(&mut hash);
-    let tag = format!("\"{:016x}\"", hash.finish());
-    Ok(format!(
-        "WebFile {{ path: \"/{path}\", content: include_bytes!({file:?}), brotli: {brotli}, tag: {tag:?} }},\n"
-    ))
 }

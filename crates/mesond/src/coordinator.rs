@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use meson_api::{Api, ApiOptions, Starting};
+use meson_api::{Api, ApiOptions, Starting, WebFile};
 use meson_consensus::{ConsensusNode, NodeId};
 use meson_engine::machine::ShardMachine;
 use meson_engine::options::{DRILL, EngineOptions};
@@ -20,7 +20,6 @@ use crate::cluster::{ClusterNode, wait_for_node_id_conflict};
 use crate::config::{Config, ConfigError};
 use crate::convert;
 use crate::folder::{DataFolder, Exchanged};
-use crate::interface;
 use crate::notifier::Targets;
 use crate::pools;
 use crate::standby::{self, Unusable};
@@ -46,7 +45,11 @@ pub(crate) struct Coordinator {
 }
 
 /// Runs `mesond start` until the process receives SIGINT or SIGTERM.
-pub(crate) async fn run(path: PathBuf, node: Option<u64>) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    path: PathBuf,
+    node: Option<u64>,
+    interface: &'static [WebFile],
+) -> anyhow::Result<()> {
     system::raise_open_files();
     let config = Config::read(&path, node)?;
     if let Some((reason, judged)) = Unusable::inherited() {
@@ -55,7 +58,7 @@ pub(crate) async fn run(path: PathBuf, node: Option<u64>) -> anyhow::Result<()> 
     // A node without its secret creates no folder.
     config.secret_file()?;
     let folder = DataFolder::open(&config.node.data)?;
-    let served = serve(config.clone(), &folder).await;
+    let served = serve(config.clone(), &folder, interface).await;
     let judged = folder.stamp();
     match served.as_ref().err().and_then(Unusable::of) {
         Some(reason) if standby::has_peers(&config).await => {
@@ -66,9 +69,13 @@ pub(crate) async fn run(path: PathBuf, node: Option<u64>) -> anyhow::Result<()> 
     }
 }
 
-async fn serve(config: Config, folder: &DataFolder) -> anyhow::Result<()> {
+async fn serve(
+    config: Config,
+    folder: &DataFolder,
+    interface: &'static [WebFile],
+) -> anyhow::Result<()> {
     let mut signal = Box::pin(system::stop_signal()?);
-    let mut starting = Box::pin(folder.guard(None, Coordinator::start(config)));
+    let mut starting = Box::pin(folder.guard(None, Coordinator::start(config, interface)));
     let started = tokio::select! {
         started = &mut starting => started.unwrap_or_else(|it| Err(it.into())),
         // A start can wait without end, and the first process of a container has no default action for signals.
@@ -104,7 +111,10 @@ async fn serve(config: Config, folder: &DataFolder) -> anyhow::Result<()> {
 impl Coordinator {
     /// Opens the data, resumes active runs and serves the HTTP API. Meanwhile, [`Starting`] answers requests
     /// with the reason for the delay.
-    pub(crate) async fn start(mut config: Config) -> anyhow::Result<Self> {
+    pub(crate) async fn start(
+        mut config: Config,
+        interface: &'static [WebFile],
+    ) -> anyhow::Result<Self> {
         let data = &config.node.data.clone();
         let file = config.secret_file()?;
         std::fs::create_dir_all(data)
@@ -281,7 +291,7 @@ impl Coordinator {
                 stores,
                 access: config.access()?,
                 streams: config.http.streams,
-                interface: interface::FILES,
+                interface,
                 shells: config.shells.clone(),
             },
         )?;
@@ -443,7 +453,7 @@ mod tests {
         let store = folder.path().join("store").display().to_string();
         std::fs::write(&path, CONFIG.replace("STORE", &store)).unwrap();
         let tested = system::run(async move {
-            let coordinator = Coordinator::start(Config::read(&path, None)?).await?;
+            let coordinator = Coordinator::start(Config::read(&path, None)?, &[]).await?;
             let engine = coordinator.engine.clone();
             // A broker publishes its metrics after the first change of its state. It starts when its shard
             // has a leader.

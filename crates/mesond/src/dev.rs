@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use futures::future::join_all;
+use meson_api::WebFile;
 use meson_artifacts::StoreConfig;
 use meson_protocol::{gpus, shell};
 use minimesos::master::{MasterError, MasterHandle, MasterOptions};
@@ -97,7 +98,7 @@ const AGENT_STOP_TIMEOUT: Duration = Duration::from_secs(43);
 const AGENT_RESTART_DELAY: Duration = Duration::from_millis(200);
 
 /// Runs until the process receives SIGINT or SIGTERM.
-pub(crate) async fn run(mut options: Options) -> anyhow::Result<()> {
+pub(crate) async fn run(mut options: Options, interface: &'static [WebFile]) -> anyhow::Result<()> {
     check_address(&options.http)?;
     if !options.all_users
         && let Err(error) = meson_http::peer::check()
@@ -128,7 +129,7 @@ pub(crate) async fn run(mut options: Options) -> anyhow::Result<()> {
         let pool = AnyPool::Mesos(pool(&options, &data, &master)?);
         (config(&options, &data, pool), Some(master), agents)
     };
-    let coordinator = Coordinator::start(config).await?;
+    let coordinator = Coordinator::start(config, interface).await?;
     let signal = system::stop_signal()?;
     println!("ready {}", coordinator.url());
     println!("open this address in a browser to see your workflows and runs");

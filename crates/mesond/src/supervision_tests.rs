@@ -52,7 +52,7 @@ async fn crash_jobs() -> Result<()> {
     let config = config.replace("MASTER", &master.local_addr()?.to_string());
     let path = dir.join("node.toml");
     std::fs::write(&path, config.replace("FOLDER", &dir.to_string_lossy()))?;
-    let coordinator = Coordinator::start(Config::read(&path, None)?).await?;
+    let coordinator = Coordinator::start(Config::read(&path, None)?, &[]).await?;
     let (engine, metrics) = (&coordinator.engine, coordinator.engine.metrics());
     let url = |path: &str| format!("{}/{path}", coordinator.url());
     let all = |test: fn(&JobView) -> bool| engine.health().jobs.iter().all(test);

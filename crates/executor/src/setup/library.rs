@@ -15,9 +15,6 @@ pub const IN_CONTAINER: &str = "/meson-lib";
 /// The variable with the folders in which Python searches for packages.
 pub const PYTHON_PATH: &str = "PYTHONPATH";
 
-/// The path and the content of each file. `build.rs` lists them.
-const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/library.rs"));
-
 /// The name of uv in the wheel and in the image, and of the folder in the library that has it as `uv`.
 pub const UV: &str = "meson-uv";
 
@@ -27,12 +24,12 @@ pub fn own_uv() -> Option<PathBuf> {
     uv.is_file().then_some(uv)
 }
 
-/// Writes the files to `folder`. The user of a container can read them.
+/// Writes the files, each with its path and its content, to `folder`. The user of a container can read them.
 ///
 /// # Errors
 /// An error of the file system.
-pub fn write(folder: &Path, observes: bool) -> io::Result<()> {
-    for (path, content) in FILES {
+pub fn write(folder: &Path, files: &[(&str, &[u8])], observes: bool) -> io::Result<()> {
+    for (path, content) in files {
         let file = folder.join(path);
         if let Some(parent) = file.parent() {
             fs::create_dir_all(parent)?;
@@ -84,7 +81,7 @@ mod tests {
     #[test]
     fn files_are_written_and_found_before_those_of_the_user() {
         let folder = tempfile::tempdir().unwrap();
-        write(folder.path(), true).unwrap();
+        write(folder.path(), meson_embed::sdk!(), true).unwrap();
         for file in ["meson/__init__.py", "meson/call.py", "meson.R"] {
             assert!(folder.path().join(file).is_file(), "{file}");
         }

@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
 use meson_artifacts::project::Project;
 use meson_core::definition::Definition;
@@ -19,8 +20,8 @@ use tempfile::TempDir;
 use crate::api::connection::Target;
 use crate::failure::Failure;
 
-/// The path and the content of each file of the package. The build script lists them.
-const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/library.rs"));
+/// The path and the content of each file of the package.
+static FILES: OnceLock<&[(&str, &[u8])]> = OnceLock::new();
 /// The exit code of [`START`] for a version of Python that the package does not support.
 const TOO_OLD: i32 = 3;
 const START: &str = "import sys; sys.version_info >= (3, 9) or sys.exit(3); sys.path[0] = sys.argv[1]; \
@@ -59,6 +60,15 @@ pub(crate) struct Answer {
     /// Tags for the run, such as its git commit.
     #[serde(default)]
     pub(crate) tags: BTreeMap<String, String>,
+}
+
+/// Provides the package. The program calls this at its start.
+pub(crate) fn set_files(files: &'static [(&str, &[u8])]) {
+    FILES.get_or_init(|| files);
+}
+
+fn files() -> &'static [(&'static str, &'static [u8])] {
+    FILES.get().expect("`main` has set the files")
 }
 
 /// Returns the answer with the folder that has its files. `None`: this machine has no usable Python.
@@ -114,7 +124,7 @@ pub(crate) fn ask_with<T: DeserializeOwned>(
 /// user could change it. It must not be in the home folder, which can be a project.
 fn cached(temporary: &Path, user: u32) -> Option<PathBuf> {
     let mut content = DefaultHasher::new();
-    FILES.hash(&mut content);
+    files().hash(&mut content);
     let library = temporary.join(format!("mesonctl-{user}-{:016x}", content.finish()));
     if !library.exists() {
         let new = tempfile::Builder::new()
@@ -130,11 +140,11 @@ fn cached(temporary: &Path, user: u32) -> Option<PathBuf> {
     let is_intact = |&(path, content): &(&str, &[u8])| {
         fs::read(library.join(path)).is_ok_and(|it| it == content)
     };
-    (is_own && FILES.iter().all(is_intact)).then_some(library)
+    (is_own && files().iter().all(is_intact)).then_some(library)
 }
 
 fn write_files(folder: &Path) -> io::Result<()> {
-    for (path, content) in FILES {
+    for (path, content) in files() {
         let file = folder.join(path);
         fs::create_dir_all(file.parent().unwrap_or(folder))?;
         fs::write(file, content)?;
@@ -148,6 +158,7 @@ mod tests {
 
     #[test]
     fn only_a_private_and_intact_copy_is_reused() {
+        set_files(meson_embed::sdk!());
         let folder = tempfile::tempdir().unwrap();
         let (cache, user) = (folder.path(), folder.path().metadata().unwrap().uid());
         let library = cached(cache, user).unwrap();
@@ -156,7 +167,7 @@ mod tests {
         fs::set_permissions(&library, Permissions::from_mode(0o700)).unwrap();
         assert_eq!(cached(cache, user).unwrap(), library);
         assert_eq!(cached(cache, user + 1), None);
-        fs::write(library.join(FILES[0].0), "damaged").unwrap();
+        fs::write(library.join(files()[0].0), "damaged").unwrap();
         assert_eq!(cached(cache, user), None);
     }
 }

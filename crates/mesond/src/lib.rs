@@ -1,0 +1,186 @@
+//! `mesond`: a Meson coordinator.
+//!
+//! This program reads the configuration, creates the components of a node (consensus, engine, HTTP API,
+//! connections to other coordinators) and connects them. Imports point down this list:
+//!
+//! * [`dev`]: a coordinator with an embedded Mesos master. [`agent`]: its Mesos agents, which are child
+//!   processes of the same program.
+//! * [`coordinator`]: creates, runs and stops a node. [`restore`]: creates the data of a new node from a
+//!   backup. [`check`]: tries a configuration. [`trial`]: runs a step for it.
+//! * [`recover`]: continues without a majority. [`takeover`]: prepares the store after a restore or a recovery.
+//! * [`claim`]: which cluster owns the store. [`notes`]: what a node knows before it opens its data.
+//! * [`convert`]: converts the data from before release 0.1.
+//! * [`cluster`]: connections to other coordinators. [`certificates`]: certificates of this node, and their
+//!   renewal. [`pools`]: creates the brokers. [`notifier`]: sends notifications. [`traces`]: sends traces.
+//!   [`store`]: checks the object store.
+//! * [`watchdog`]: ends the process if its shutdown takes too long. [`exit`]: exit codes.
+//! * [`config`]: the configuration file. [`folder`]: notices that the data folder was exchanged.
+//! * [`system`]: clock, threads and random seed, which the libraries receive as arguments.
+
+mod agent;
+mod certificates;
+mod check;
+mod claim;
+mod cluster;
+#[cfg(test)]
+#[path = "../../../docs/reference/commands.rs"]
+mod commands;
+mod config;
+mod convert;
+mod coordinator;
+mod copy_store;
+mod dev;
+mod exit;
+mod folder;
+mod login_node;
+mod notes;
+mod notifier;
+mod pools;
+mod recover;
+#[cfg(test)]
+#[path = "../../../docs/reference/generate.rs"]
+mod reference;
+mod restore;
+mod standby;
+mod store;
+#[cfg(test)]
+mod supervision_tests;
+mod system;
+mod takeover;
+mod topology;
+mod traces;
+mod trial;
+mod watchdog;
+
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Parser, Subcommand};
+use meson_api::WebFile;
+use tracing_subscriber::EnvFilter;
+
+/// Coordinator of a Meson cluster, which runs machine-learning workflows.
+#[derive(Parser)]
+#[command(name = "mesond", version)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Start a coordinator with an embedded Mesos cluster, to develop and test workflows on this machine.
+    Dev(dev::Options),
+    /// Start a coordinator with a configuration file.
+    Start(Configuration),
+    /// Try the store, the pools, the certificates and the permissions of a configuration, and start nothing.
+    Check {
+        #[command(flatten)]
+        file: Configuration,
+        /// Also run a step in each pool, and wait this long for it, or else two minutes. The coordinator must be running.
+        #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "120")]
+        trial: Option<u64>,
+    },
+    /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
+    Restore(restore::Options),
+    /// Let shards continue on this stopped node, after their majority is lost for good.
+    Recover(recover::Options),
+    /// Make the cluster of this node the owner of its stores. It then deletes the files of other clusters there.
+    TakeStore(Configuration),
+    /// Copy the logs and files in one store to another one, before you retire its region. Confined data stays.
+    CopyStore {
+        #[command(flatten)]
+        file: Configuration,
+        /// The region whose store is read, or `default`.
+        #[arg(long, value_name = "REGION")]
+        from: String,
+        /// The region whose store gets the copies, or `default`.
+        #[arg(long, value_name = "REGION")]
+        to: String,
+    },
+    /// Mesos master or agent of `mesonctl chaos`.
+    #[command(hide = true, subcommand)]
+    Minimesos(Box<minimesos::Role>),
+    /// Mesos agent of `mesond dev`.
+    #[command(hide = true)]
+    Agent(agent::Options),
+}
+
+#[derive(clap::Args)]
+struct Configuration {
+    /// Configuration file.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Number of this node, if all nodes use the same file.
+    #[arg(long, value_name = "NUMBER")]
+    node: Option<u64>,
+}
+
+/// Log filter if `MESON_LOG` is not set. openraft warns about each heartbeat that a failed node does not
+/// answer, which is several hundred lines per second; the transport logs the lost connection once.
+const LOG: &str = "warn,openraft=error,mesond=info,meson_broker=info,meson_engine=info,meson_transport=info,\
+                   meson_consensus::store::convert=info";
+
+/// Runs the command line. A coordinator serves the files of `interface`.
+pub fn main(interface: &'static [WebFile]) -> ExitCode {
+    let command = Cli::parse().command;
+    let filter = EnvFilter::try_from_env("MESON_LOG").unwrap_or_else(|_| EnvFilter::new(LOG));
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_ansi(std::io::stderr().is_terminal())
+        .with_writer(std::io::stderr)
+        .init();
+    // rustls needs a default crypto provider before the first connection.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let outcome = match command {
+        Command::Dev(options) => system::run(dev::run(options, interface)),
+        Command::Start(it) => system::run(coordinator::run(it.config, it.node, interface)),
+        Command::Check { file, trial } => {
+            let trial = trial.map(Duration::from_secs);
+            system::run(async move { check::run(&file.config, file.node, trial).await })
+        }
+        Command::Restore(options) => system::run(restore::run(options)),
+        Command::Recover(options) => system::run(recover::run(options)),
+        Command::TakeStore(it) => {
+            system::run(async move { claim::take(&it.config, it.node).await })
+        }
+        Command::CopyStore { file, from, to } => {
+            system::run(async move { copy_store::run(&file.config, file.node, &from, &to).await })
+        }
+        Command::Minimesos(role) => system::run(role.run(Duration::from_millis(system::now().0))),
+        Command::Agent(options) => system::run(agent::run(options)),
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("mesond: {error:#}");
+            ExitCode::from(exit::code(&error))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn interface_has_a_page_and_a_style() {
+        let files: &[WebFile] = meson_embed::web_interface!();
+        for ending in ["/index.html", ".css"] {
+            let file = files.iter().find(|file| file.path.ends_with(ending));
+            assert!(
+                file.is_some_and(|file| !file.content.is_empty()),
+                "{ending}"
+            );
+        }
+    }
+
+    #[test]
+    fn cli_reference_matches_mesond() {
+        reference::check("cli.md", "mesond", &commands::describe(Cli::command()));
+    }
+}
