@@ -5,10 +5,12 @@
 //! * [`names`]: names of tests are short enough to read.
 //! * [`ignored`]: no test is ignored.
 //! * [`features`]: no numbers of cluster versions in product code.
+//! * [`futures`]: the public futures of the engine are boxed.
 //!
 //! Each check is a function from text to findings, so it is tested without files.
 
 mod features;
+mod futures;
 mod ignored;
 mod imports;
 mod names;
@@ -34,6 +36,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     findings.extend(names::check(&sources));
     findings.extend(ignored::check(&sources));
     findings.extend(features::check(&sources));
+    findings.extend(futures::check(&sources));
     findings.extend(prose::check(&sources));
     if findings.is_empty() {
         return Ok(());

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::files::{self, FileError};
 pub use super::history::{History, RUNBOOK, new_incarnation};
 use super::wire::{newest_topology, register_through};
+use crate::foundation::boxed;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::error::EngineError;
 
@@ -233,6 +234,7 @@ pub fn check_data(consensus: &ConsensusNode, data: &Path) -> Result<(), Bootstra
 }
 
 /// Records on disk that this node has data, as soon as a shard has applied an entry.
+#[boxed]
 pub async fn record_first_data(consensus: ConsensusNode, data: PathBuf) {
     let has_data = || {
         let shards = consensus.status().shards;

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use meson_consensus::{NodeId, ReplicaLog, ShardId};
 
 use super::wire::fetch_logs;
+use crate::foundation::boxed;
 use crate::foundation::coordinators::Coordinators;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -44,6 +45,7 @@ impl Survey {
     }
 
     /// Adds the logs of other nodes. Returns the nodes that did not answer.
+    #[boxed]
     pub async fn ask(&mut self, peers: &dyn Coordinators, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
         let answers = join_all(nodes.iter().map(|it| fetch_logs(peers, *it, ANSWER_WITHIN))).await;
         let answers = nodes.iter().zip(answers);

@@ -21,6 +21,7 @@ use meson_consensus::{ConsensusNode, NodeId, Options};
 use super::bootstrap::{self, BootstrapError, RUNBOOK, SHARDS};
 pub use super::history::Outage;
 use super::wire::{fetch_topology, newest_topology};
+use crate::foundation::boxed;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::topology::Topology;
 
@@ -79,6 +80,7 @@ impl Outage {
 
 /// Returns whether the first member that answers knows a later folder of this node than its `own` topology. Raft is safe without
 /// this, but the node would serve old data for a moment, such as revoked tokens.
+#[boxed]
 pub async fn is_replaced(node: NodeId, own: &Topology, peers: &dyn Coordinators) -> bool {
     let others = peers.links().into_iter();
     let answers = FuturesUnordered::from_iter(

@@ -15,6 +15,7 @@ use tokio::sync::{Mutex, watch};
 use super::files::{self, FileError};
 use super::wire::fetch_topology;
 use super::{Cluster, other_nodes, shape};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::topology::Topology;
@@ -83,6 +84,7 @@ impl Layout {
     ///
     /// # Errors
     /// A replica cannot be read.
+    #[boxed]
     pub async fn hidden_in(
         &self,
         consensus: &ConsensusNode,

@@ -22,3 +22,9 @@ pub(crate) mod places;
 pub(crate) mod shape_error;
 pub(crate) mod supervision;
 pub(crate) mod topology;
+
+/// Lets an `async fn` return a `BoxFuture`. Each public one has this attribute, unless it is generic.
+///
+/// Otherwise each crate that calls the function would compile it again, with all futures and decoders that it uses.
+/// A few private functions have it too: the compiler would prove for each of their many callers that the whole future is `Send`.
+pub(crate) use async_recursion::async_recursion as boxed;

@@ -26,6 +26,7 @@ use super::runs::{read_event, read_retention};
 use super::stored::{codec, read_error, read_number};
 use super::tables::{self, Stored};
 use super::tokens::MAX_TOKENS;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 
 /// Records loaded at a time. Then other actors on the thread may run.
@@ -70,6 +71,7 @@ impl Reader {
         Self::open(shard, Consistency::Stale).await
     }
 
+    #[boxed]
     async fn open(shard: &Shard, consistency: Consistency) -> Result<Self, EngineError> {
         let view = shard.read(consistency).await.map_err(read_error)?;
         Ok(Self::of_view(view))

@@ -8,6 +8,7 @@ use meson_consensus::{CannotApply, Consistency, Shard, Transaction};
 use meson_core::version::ClusterVersion;
 
 use super::keys;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 
 pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -61,6 +62,7 @@ fn stored(value: Option<&[u8]>) -> Option<ClusterVersion> {
 
 /// Returns the cluster version in this replica of a shard. `None`: the shard is new, or has no
 /// replica here.
+#[boxed]
 pub async fn stored_version(shard: &Shard) -> Result<Option<ClusterVersion>, EngineError> {
     let failed = |error: meson_consensus::ReadError| EngineError::Unavailable {
         action: "read the cluster version",

@@ -23,6 +23,7 @@ use super::read::{ReadCall, Replica};
 use super::receive::receive;
 use super::send::ShardCall;
 use crate::cluster::wire::{self, LeaderAnswer, LeaderCall, PeerAnswer, PeerCall};
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, stored_version};
@@ -56,7 +57,7 @@ impl Node {
         let (Some(shard), true) = (self.shard_at(key), self.reads_replicas().await) else {
             return self.call(key, call).await;
         };
-        if let Some(Ok(reply)) = Box::pin(self.ask_region(&shard, &call, false)).await
+        if let Some(Ok(reply)) = self.ask_region(&shard, &call, false).await
             && is_found(&reply)
         {
             return Ok(reply);
@@ -66,7 +67,7 @@ impl Node {
             () = self.cut_off(&shard) => {}
             reply = self.call_shard(&shard, call.clone()) => return reply,
         }
-        match Box::pin(self.ask_region(&shard, &call, true)).await {
+        match self.ask_region(&shard, &call, true).await {
             Some(Ok(reply)) if is_found(&reply) => Ok(reply),
             Some(Err(error)) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => Err(EngineError::Unavailable {
@@ -85,7 +86,7 @@ impl Node {
         shard: &Shard,
         call: &C,
     ) -> Option<C::Reply> {
-        Box::pin(self.ask_region(shard, call, false)).await?.ok()
+        self.ask_region(shard, call, false).await?.ok()
     }
 
     /// Does the same with a replica that may lag, for facts that never change.
@@ -94,7 +95,7 @@ impl Node {
         shard: &Shard,
         call: &C,
     ) -> Option<C::Reply> {
-        Box::pin(self.ask_region(shard, call, true)).await?.ok()
+        self.ask_region(shard, call, true).await?.ok()
     }
 
     /// Completes when this node cannot expect an answer from the leader of a shard.
@@ -125,6 +126,7 @@ impl Node {
     }
 
     /// Serves a call from a replica in this region. `None`: it has none that is current, or with `may_lag` none at all.
+    #[boxed]
     pub(crate) async fn ask_region<C: ShardCall + ReadCall>(
         &self,
         shard: &Shard,

@@ -12,6 +12,7 @@ use super::leader::Leader;
 use super::message::{Declared, NamedCall, NamedReply};
 use super::node::Node;
 use crate::cluster::wire::{self, LeaderAnswer, LeaderCall, PeerAnswer};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 
@@ -135,6 +136,7 @@ impl Node {
         EngineError::Unavailable { action, reason }
     }
 
+    #[boxed]
     pub(crate) async fn call_shard_within<C: ShardCall>(
         &self,
         shard: &Shard,
@@ -143,8 +145,7 @@ impl Node {
     ) -> Result<C::Reply, EngineError> {
         let until = Instant::now() + limit;
         let mut last_error = None;
-        // On the heap, because the futures of some calls are large.
-        let reply = Box::pin(self.call_leader(shard, call, until, &mut last_error));
+        let reply = self.call_leader(shard, call, until, &mut last_error);
         let reply = tokio::time::timeout_at(until, reply).await;
         reply.unwrap_or_else(|_| {
             let waited_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);

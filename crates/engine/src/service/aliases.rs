@@ -10,6 +10,7 @@ use super::Engine;
 use crate::catalog::aliases::{AliasEntry, MoveAlias, ReadAliases, Version, history};
 use crate::catalog::artifacts::FindArtifact;
 use crate::catalog::copies;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::digests_in;
@@ -20,6 +21,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard of the cluster is unavailable.
+    #[boxed]
     pub async fn aliases(&self) -> Result<Vec<AliasView>, EngineError> {
         Ok(self
             .alias_entries()
@@ -33,6 +35,7 @@ impl Engine {
     ///
     /// # Errors
     /// A shard is unavailable.
+    #[boxed]
     pub async fn aliased(&self, alias: &str) -> Result<Vec<ArtifactView>, EngineError> {
         let (name, mut found) = (alias::artifact_of(alias), Vec::new());
         for entry in self
@@ -87,6 +90,7 @@ impl Engine {
     ///
     /// # Errors
     /// The alias is invalid, the artifact does not exist, an upgrade is not finished, or a shard is unavailable.
+    #[boxed]
     pub async fn set_alias(
         &self,
         alias: &str,

@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 use super::Engine;
 use crate::actors::ActorLeader;
 use crate::cluster::wire::{self, PeerAnswer, PeerCall};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::Topology;
 use crate::pools::broker_connection;
@@ -29,6 +30,7 @@ fn failed(error: EngineError) -> Bytes {
 
 impl Engine {
     /// Serves a request of another coordinator and returns the encoded reply.
+    #[boxed]
     pub async fn answer(&self, from: NodeId, body: Bytes) -> Bytes {
         let invalid = |error: EngineError| {
             tracing::warn!(%from, %error, "invalid request of another coordinator");
@@ -75,6 +77,7 @@ impl Engine {
     }
 
     /// Serves a stream of another coordinator until one side closes it.
+    #[boxed]
     pub async fn converse(&self, from: NodeId, opening: Bytes, stream: FrameStream) {
         match wire::decode::<Opening>("the first message of a stream", &opening) {
             Ok(Opening::Backup {

@@ -16,6 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::Engine;
 use crate::cluster::recovery::Survey;
 use crate::cluster::{other_nodes, wire};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::jobs::retention::backups;
 use crate::machine::{Reader, codec, keys};
@@ -77,6 +78,7 @@ impl Engine {
     ///
     /// # Errors
     /// The part or the shard does not exist, or the shard has no leader or no reachable replica.
+    #[boxed]
     pub async fn backup(
         &self,
         shard: u16,

@@ -17,6 +17,7 @@ use super::Engine;
 use super::lists::Coverage;
 use super::workflows::recent_run;
 use crate::catalog::present;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
@@ -39,6 +40,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist, or its shard is unavailable.
+    #[boxed]
     pub async fn changes(&self, run: &RunId) -> Result<RunChanges, EngineError> {
         let call = ReadFacts {
             run: run.clone(),

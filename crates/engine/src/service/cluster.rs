@@ -12,6 +12,7 @@ use crate::cluster::monitor::reachable_among;
 use crate::cluster::shape::losses;
 use crate::cluster::stall::{DiskState, STALLED};
 use crate::cluster::{upgrade, wire};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::options::DRILL;
 use crate::jobs::reshape::members::membership_result;
@@ -163,6 +164,7 @@ impl Engine {
     ///
     /// # Errors
     /// A coordinator is down, or its release does not support the version.
+    #[boxed]
     pub async fn upgrade(&self) -> Result<ClusterVersion, EngineError> {
         let to = self.node.options().newest_version;
         upgrade::check(&self.node, to).await?;
@@ -187,6 +189,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard does not exist, the node is down or not a voter, or the transfer failed.
+    #[boxed]
     pub async fn transfer(&self, shard: u16, to: NodeId) -> Result<(), EngineError> {
         let action = TransferLeadership::ACTION;
         let shard = self.shard(shard, action)?;
@@ -211,6 +214,7 @@ impl Engine {
     ///
     /// # Errors
     /// The node does not exist or is unreachable.
+    #[boxed]
     pub async fn drain(&self, node: NodeId, on: bool) -> Result<(), EngineError> {
         if node == self.node.consensus().node_id() {
             self.node.drain(on);
@@ -221,6 +225,7 @@ impl Engine {
     }
 
     /// Drains this node before it shuts down. Waits until it leads no shard, or until `limit` is over.
+    #[boxed]
     pub async fn leave(&self, limit: Duration) {
         let own = self.node.consensus().node_id();
         let has_peers = {

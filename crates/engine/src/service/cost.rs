@@ -7,6 +7,7 @@ use meson_core::run::RunEvent;
 use meson_core::run::view::{Ledger, RunCost};
 
 use super::Engine;
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
@@ -22,6 +23,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist, or its shard is unavailable.
+    #[boxed]
     pub async fn cost(&self, run: &RunId) -> Result<RunCost, EngineError> {
         of_run(Node::clone(&self.node), run.clone()).await
     }

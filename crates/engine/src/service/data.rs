@@ -14,6 +14,7 @@ use meson_protocol::api::ArtifactView;
 use super::Engine;
 use crate::catalog::artifacts::{FindArtifact, FindArtifacts, PutArtifact};
 use crate::catalog::bundles;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::IsIdle;
@@ -26,6 +27,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard is unavailable.
+    #[boxed]
     pub async fn artifacts_with(
         &self,
         name: &str,
@@ -54,6 +56,7 @@ impl Engine {
     ///
     /// # Errors
     /// The name or the id is invalid, an upgrade is not finished, or the shard is unavailable.
+    #[boxed]
     pub async fn register_artifact(
         &self,
         blob: ArtifactRef,
@@ -102,6 +105,7 @@ impl Engine {
     }
 
     /// Returns whether the retention leaves a stored piece alone until an upload that skips it has ended.
+    #[boxed]
     pub async fn keeps_piece(&self, digest: &str) -> bool {
         let (key, digest) = (ShardKey::bundle(digest), digest.to_owned());
         let (Some(shard), call) = (self.node.shard_at(&key), IsIdle { digest }) else {
@@ -128,6 +132,7 @@ impl Engine {
     ///
     /// # Errors
     /// The bundle is too large or has another digest, or its shard is unavailable.
+    #[boxed]
     pub async fn put_bundle(&self, digest: &str, bytes: Bytes) -> Result<(), EngineError> {
         bundles::put(&self.node, digest, bytes, None).await
     }
@@ -136,6 +141,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`put_bundle`](Self::put_bundle).
+    #[boxed]
     pub async fn put_bundle_for_run(
         &self,
         digest: &str,
@@ -159,6 +165,7 @@ impl Engine {
     ///
     /// # Errors
     /// The bundle does not exist, or its shard is unavailable.
+    #[boxed]
     pub async fn bundle(&self, digest: &str) -> Result<Bytes, EngineError> {
         bundles::read(&self.node, digest).await
     }
@@ -167,6 +174,7 @@ impl Engine {
     ///
     /// # Errors
     /// Its shard is unavailable.
+    #[boxed]
     pub async fn has_bundle(&self, digest: &str) -> Result<bool, EngineError> {
         match self.bundle(digest).await {
             Err(EngineError::BundleNotFound { .. }) => Ok(false),

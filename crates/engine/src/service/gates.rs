@@ -23,6 +23,7 @@ use super::lists::Coverage;
 use crate::actors::ActorLeader;
 use crate::actors::control::ChangeRun;
 use crate::catalog::signals::SendSignal;
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, check_name};
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
@@ -43,6 +44,7 @@ impl Engine {
     ///
     /// # Errors
     /// The name or the values are invalid, or the shard is unavailable.
+    #[boxed]
     pub async fn send_signal(
         &self,
         name: &str,
@@ -95,6 +97,7 @@ impl Engine {
     ///
     /// # Errors
     /// A shard is unavailable. With [`Coverage::Reachable`], all shards are unavailable.
+    #[boxed]
     pub async fn approvals(&self, coverage: Coverage) -> Result<Page<ApprovalView>, EngineError> {
         let call = self.node.attach(ListApprovals {});
         let (found, missing) = self.call_all_shards(&call, coverage).await?;
@@ -112,6 +115,7 @@ impl Engine {
     /// # Errors
     /// The run or the step does not exist, the step does not wait, another decision was faster, or the
     /// shard is unavailable.
+    #[boxed]
     pub async fn decide(
         &self,
         run: &RunId,

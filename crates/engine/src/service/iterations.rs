@@ -10,6 +10,7 @@ use meson_protocol::api::RunSummary;
 
 use super::Engine;
 use crate::actors::calls::retry::RetryIterations;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{self, codec};
@@ -22,6 +23,7 @@ impl Engine {
     /// # Errors
     /// The run or the step does not exist, `within` does not fit the loops, or the shard is
     /// unavailable.
+    #[boxed]
     pub async fn iteration_states(
         &self,
         run: &RunId,
@@ -41,6 +43,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run or the step does not exist, `within` does not fit the loops, or the shard is unavailable.
+    #[boxed]
     pub async fn step_failures(
         &self,
         run: &RunId,
@@ -64,6 +67,7 @@ impl Engine {
     /// # Errors
     /// The run or the step does not exist, the run has not ended, the condition is invalid or
     /// matches nothing, or the shard is unavailable.
+    #[boxed]
     pub async fn retry_iterations(
         &self,
         run: &RunId,

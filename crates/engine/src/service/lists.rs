@@ -18,6 +18,7 @@ use super::data::artifact_view;
 use super::events::{cursor, read_cursor};
 use super::run_filter::{ParsedFilter, RunFilter};
 use crate::catalog::artifacts::ListArtifacts;
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::machine::{self, Reader};
 use crate::routing::{Leader, ShardCall, shard_call};
@@ -47,6 +48,7 @@ impl Engine {
     /// # Errors
     /// `after` is invalid, or a shard is unavailable. With [`Coverage::Reachable`], all shards are
     /// unavailable.
+    #[boxed]
     pub async fn runs(
         &self,
         after: Option<&str>,
@@ -67,6 +69,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`runs`](Self::runs). Also if the condition is invalid, or too expensive for a run.
+    #[boxed]
     pub async fn find_runs(
         &self,
         filter: RunFilter,
@@ -143,6 +146,7 @@ impl Engine {
     /// # Errors
     /// `after` is invalid, or a shard is unavailable. With [`Coverage::Reachable`], all shards are
     /// unavailable.
+    #[boxed]
     pub async fn artifacts(
         &self,
         name: Option<&str>,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use meson_core::ids::{RunId, TaskId};
 
 use super::Engine;
+use crate::foundation::boxed;
 use crate::foundation::layout::ShardKey;
 use crate::runs::attempts::IsWanted;
 
@@ -20,6 +21,7 @@ impl Engine {
     }
 
     /// Returns whether an attempt has surely not ended. After its end, any store can have the mark that its log is incomplete.
+    #[boxed]
     pub async fn is_writing_logs(&self, task: &TaskId) -> bool {
         let Some(shard) = self.node.shard_at(&ShardKey::run(&task.run)) else {
             return false;

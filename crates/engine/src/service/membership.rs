@@ -9,6 +9,7 @@ use super::cluster::TRANSFER_TIMEOUT;
 use super::{Coverage, Engine};
 use crate::cluster::monitor;
 use crate::cluster::shape::is_eligible;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::reshape::members::{
@@ -29,6 +30,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard of the cluster is unavailable, or its leader has an earlier release.
+    #[boxed]
     pub async fn cluster_id(&self, proposed: String) -> Result<String, EngineError> {
         ownership::cluster_id(&self.node, Some(proposed))
             .await
@@ -43,6 +45,7 @@ impl Engine {
     ///
     /// # Errors
     /// The node is unreachable, or a shard has no leader. The node may have been added to some shards.
+    #[boxed]
     pub async fn join(&self, node: NodeId, mut member: Member) -> Result<(), EngineError> {
         let topology = self.newest_topology().await;
         let members = self.node.consensus().members().borrow().clone();
@@ -155,6 +158,7 @@ impl Engine {
     /// # Errors
     /// The node does not exist or is the last voter of a shard, too few voters would be reachable
     /// without it, or a shard has no leader.
+    #[boxed]
     pub async fn remove(&self, node: NodeId) -> Result<(), EngineError> {
         self.check_member(node, RemoveMember::ACTION)?;
         let topology = self.newest_topology().await;
@@ -280,6 +284,7 @@ impl Engine {
     /// # Errors
     /// [`EngineError::NodeTaken`] if the number belongs to another data directory. Any other error
     /// means that this could not be checked now.
+    #[boxed]
     pub async fn register(&self) -> Result<(), EngineError> {
         let consensus = self.node.consensus();
         // The topology has the later folders.

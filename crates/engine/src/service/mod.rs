@@ -87,6 +87,7 @@ pub use self::sweeps::{IterationFilter, MatrixRequest};
 pub use self::tokens::TokenError;
 use crate::actors::{ActorNode, guardian};
 use crate::cluster::monitor;
+use crate::foundation::boxed;
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::EngineOptions;
 use crate::foundation::supervision::{AtLimit, Jobs};
@@ -155,6 +156,7 @@ impl Engine {
     }
 
     /// Stops all jobs and actors. The caller then shuts down the consensus node.
+    #[boxed]
     pub async fn shutdown(&self) {
         self.jobs.shutdown().await;
         self.node.close();

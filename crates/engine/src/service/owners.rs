@@ -5,6 +5,7 @@ use meson_core::version::ClusterVersion;
 
 use super::Engine;
 use crate::catalog::owners::{self, ChangeOwner, OwnerChange};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::ShardCall;
@@ -19,6 +20,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard of the cluster is unavailable.
+    #[boxed]
     pub async fn owners(&self) -> Result<Owners, EngineError> {
         owners::from_leader(&self.node).await
     }
@@ -27,6 +29,7 @@ impl Engine {
     ///
     /// # Errors
     /// A name is too long, an upgrade is not finished, or the shard of the cluster is unavailable.
+    #[boxed]
     pub async fn change_owner(
         &self,
         owner: &Owner,

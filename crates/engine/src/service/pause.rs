@@ -7,6 +7,7 @@ use meson_protocol::api::RunSummary;
 use super::Engine;
 use super::iterations::parse_iteration;
 use crate::actors::control::ChangeRun;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 
@@ -16,6 +17,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist or has ended, or its shard is unavailable.
+    #[boxed]
     pub async fn pause(&self, run: &RunId, by: &str, note: &str) -> Result<(), EngineError> {
         self.active("pause", run).await?;
         let (by, note) = (by.to_owned(), note.to_owned());
@@ -26,6 +28,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist or has ended, or its shard is unavailable.
+    #[boxed]
     pub async fn resume(&self, run: &RunId, by: &str) -> Result<(), EngineError> {
         // If the call is repeated, it must not end a later pause.
         let pause = self.active("resume", run).await?.paused;
@@ -40,6 +43,7 @@ impl Engine {
     /// # Errors
     /// The run, the step or the iteration does not exist, the step is running or has succeeded, or
     /// the shard is unavailable.
+    #[boxed]
     pub async fn skip(
         &self,
         run: &RunId,

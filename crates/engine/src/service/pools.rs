@@ -10,6 +10,7 @@ use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 
 use super::Engine;
 use crate::actors::ActorLeader;
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, similar};
 use crate::routing::{ShardCall, shard_call};
 
@@ -18,6 +19,7 @@ const SHOW_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Engine {
     /// Returns all pools. If a broker is unavailable, the view of its pool contains the problem.
+    #[boxed]
     pub async fn pools(&self) -> Vec<PoolView> {
         let factory = self.node.options().brokers.as_ref();
         let names = factory.map(|factory| factory.pools()).unwrap_or_default();
@@ -36,6 +38,7 @@ impl Engine {
     ///
     /// # Errors
     /// The pool does not exist, or its broker is unavailable.
+    #[boxed]
     pub async fn release_pool(&self, name: &str) -> Result<PoolView, EngineError> {
         self.check_pool(name)?;
         self.pool_view(name, true, self.node.timing().call).await
@@ -47,6 +50,7 @@ impl Engine {
     /// # Errors
     /// The pool does not exist, its broker is unavailable, or the resource manager does not remove
     /// the framework.
+    #[boxed]
     pub async fn reset_pool(&self, name: &str) -> Result<PoolView, EngineError> {
         self.check_pool(name)?;
         let call = ResetPool {
@@ -60,6 +64,7 @@ impl Engine {
     ///
     /// # Errors
     /// The pool does not exist, or its broker is unavailable.
+    #[boxed]
     pub async fn work(
         &self,
         worker: TaskId,

@@ -13,6 +13,7 @@ use meson_protocol::api::Page;
 
 use super::Engine;
 use crate::catalog::owners::{self, ReadOwners};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, stored_version};
@@ -30,6 +31,7 @@ impl Engine {
     ///
     /// # Errors
     /// The replica cannot be read, or it is empty and the leader is unavailable.
+    #[boxed]
     pub async fn owners_here(&self) -> Result<Owners, EngineError> {
         let key = ShardKey::cluster();
         if self.node.reads_replicas().await {
@@ -47,6 +49,7 @@ impl Engine {
     ///
     /// # Errors
     /// The replica cannot be read.
+    #[boxed]
     pub async fn area_of(&self, owner: &Owner) -> Result<String, EngineError> {
         // The previous release only reads the common area.
         Ok(
@@ -61,6 +64,7 @@ impl Engine {
     ///
     /// # Errors
     /// The state of this coordinator cannot be read.
+    #[boxed]
     pub async fn supports(&self, feature: ClusterVersion) -> Result<bool, EngineError> {
         let Some(shard) = self.node.shard_at(&ShardKey::cluster()) else {
             return Ok(false);

@@ -10,6 +10,7 @@ use meson_protocol::api::{Amounts, MissingShard, Quantiles, StepProfile, Workflo
 
 use super::Engine;
 use crate::catalog::profiles;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 
 impl Engine {
@@ -18,6 +19,7 @@ impl Engine {
     ///
     /// # Errors
     /// All shards are unavailable.
+    #[boxed]
     pub async fn profiles(
         &self,
         workflow: &str,

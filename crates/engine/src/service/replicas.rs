@@ -4,12 +4,14 @@ use meson_consensus::{Consistency, Shard};
 use meson_protocol::api::{ReplicaState, ReplicasView, Verification};
 
 use super::Engine;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::jobs::verify::digest::hash_all;
 
 impl Engine {
     /// Checks the files of all nodes, and compares the replicas of all shards, at a limited rate. A node with damaged data
     /// leaves service.
+    #[boxed]
     pub async fn verify(&self) -> Verification {
         Box::pin(self.verifier.verify()).await
     }
@@ -20,6 +22,7 @@ impl Engine {
     ///
     /// # Errors
     /// The database cannot be read.
+    #[boxed]
     pub async fn replicas(&self, digest: bool) -> Result<ReplicasView, EngineError> {
         let consensus = self.node.consensus();
         let mut shards = Vec::new();

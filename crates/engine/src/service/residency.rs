@@ -11,6 +11,7 @@ use meson_protocol::token::DataPlace;
 use super::Engine;
 use crate::admission::residency::{self, ConfineOwner};
 use crate::catalog::bundles;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::ShardCall;
@@ -46,6 +47,7 @@ impl Engine {
     ///
     /// # Errors
     /// A region does not exist, an upgrade is not finished, or the shard of the cluster is unavailable.
+    #[boxed]
     pub async fn confine_owner(
         &self,
         owner: &Owner,

@@ -21,6 +21,7 @@ use crate::actors::control::{self, ChangeRun, ResumeRun};
 use crate::actors::submit::{self, CreateRun};
 use crate::actors::{ActorLeader, ActorNode};
 use crate::admission::Submission;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::{self, DeleteRun};
@@ -60,6 +61,7 @@ impl Engine {
     /// # Errors
     /// The definition or the parameters are invalid, the bundle is missing, another run has the id,
     /// or the shard is unavailable.
+    #[boxed]
     pub async fn submit(&self, request: SubmitRun) -> Result<RunAccepted, EngineError> {
         self.submit_for(request, Submitter::default()).await
     }
@@ -68,6 +70,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`submit`](Self::submit).
+    #[boxed]
     pub async fn submit_for(
         &self,
         request: SubmitRun,
@@ -183,6 +186,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist or has ended, or its shard is unavailable.
+    #[boxed]
     pub async fn cancel(&self, run: &RunId, reason: &str) -> Result<(), EngineError> {
         control::cancel(&self.node, run, reason).await
     }
@@ -191,6 +195,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`cancel`](Self::cancel). It also needs cluster version 4.
+    #[boxed]
     pub async fn force_cancel(&self, run: &RunId, reason: &str) -> Result<(), EngineError> {
         control::force_cancel(&self.node, run, reason).await
     }
@@ -200,6 +205,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run or the step does not exist, the run has not ended, or its shard is unavailable.
+    #[boxed]
     pub async fn retry(&self, run: &RunId, from: Option<&str>) -> Result<(), EngineError> {
         let RunSummary {
             state,
@@ -253,6 +259,7 @@ impl Engine {
     /// # Errors
     /// The run does not exist or is running, it is a step of a running run, or its shard is
     /// unavailable.
+    #[boxed]
     pub async fn delete(&self, run: &RunId) -> Result<(), EngineError> {
         if let Some(parent) = retention::active_parent(&self.node, run).await? {
             return Err(EngineError::BadInput {
@@ -269,6 +276,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist, or its shard is unavailable.
+    #[boxed]
     pub async fn run(&self, run: &RunId) -> Result<RunDetail, EngineError> {
         let call = ShowRun { run: run.clone() };
         let Json(mut detail) = self.node.ask(&ShardKey::run(run), call).await?;
@@ -280,6 +288,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist, or its shard is unavailable.
+    #[boxed]
     pub async fn summary(&self, run: &RunId) -> Result<RunSummary, EngineError> {
         let call = ReadSummary { run: run.clone() };
         self.node.call(&ShardKey::run(run), call).await
@@ -289,6 +298,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run or the step does not exist, `after` is invalid, or the shard is unavailable.
+    #[boxed]
     pub async fn iterations(
         &self,
         run: &RunId,
@@ -311,6 +321,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist, or its shard is unavailable.
+    #[boxed]
     pub async fn events(
         &self,
         run: &RunId,
@@ -332,6 +343,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist, or its shard is unavailable.
+    #[boxed]
     pub async fn definition(&self, run: &RunId) -> Result<Arc<Definition>, EngineError> {
         let call = ReadDefinition { run: run.clone() };
         let Json(definition) = self.node.call(&ShardKey::run(run), call).await?;

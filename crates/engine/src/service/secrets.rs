@@ -13,6 +13,7 @@ use super::Engine;
 use crate::catalog::secrets::{
     ListSecrets, PutSecret, ReadSealed, RemoveSecret, SecretEntry, describe,
 };
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, check_name, similar};
 use crate::foundation::layout::ShardKey;
 use crate::routing::ShardCall;
@@ -33,6 +34,7 @@ impl Engine {
     ///
     /// # Errors
     /// The name or the value is invalid, there are too many secrets, or the shard is unavailable.
+    #[boxed]
     pub async fn set_secret(
         &self,
         name: &str,
@@ -63,6 +65,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard is unavailable.
+    #[boxed]
     pub async fn secrets(&self) -> Result<Vec<SecretView>, EngineError> {
         let known = self.node.call(&ShardKey::cluster(), ListSecrets {}).await?;
         let views = known.into_iter().map(|secret| SecretView {
@@ -78,6 +81,7 @@ impl Engine {
     ///
     /// # Errors
     /// The secret does not exist, or the shard is unavailable.
+    #[boxed]
     pub async fn remove_secret(&self, name: &str) -> Result<(), EngineError> {
         let known = self.secrets().await?;
         let known = || known.iter().map(|secret| secret.name.as_str());
@@ -97,6 +101,7 @@ impl Engine {
     ///
     /// # Errors
     /// A secret does not exist or belongs to another owner, or a shard is unavailable.
+    #[boxed]
     pub async fn task_secrets(&self, task: &TaskId) -> Result<Option<TaskSecrets>, EngineError> {
         let call = ReadUsedSecrets { task: task.clone() };
         let used = self.node.call(&ShardKey::run(&task.run), call).await?;

@@ -10,6 +10,7 @@ use meson_protocol::api::{ClusterShape, Group, ReshapeOptions, ShapePlan, ShapeP
 
 use super::Engine;
 use crate::cluster::shape::must_move;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::topology::Topology;
@@ -26,6 +27,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard of the cluster is unavailable.
+    #[boxed]
     pub async fn shape(&self) -> Result<ShapeView, EngineError> {
         let (topology, members) = self.present_shape().await?;
         let has_places = self
@@ -61,6 +63,7 @@ impl Engine {
     ///
     /// # Errors
     /// The cluster cannot have this shape, another change is in progress, or a shard has no leader. Nothing was changed.
+    #[boxed]
     pub async fn reshape(
         &self,
         shape: ClusterShape,
@@ -146,6 +149,7 @@ impl Engine {
     ///
     /// # Errors
     /// The change is creating shards, or the shard of the cluster is unavailable.
+    #[boxed]
     pub async fn cancel_reshape(&self) -> Result<(), EngineError> {
         self.node.call(&ShardKey::cluster(), CancelReshape {}).await
     }

@@ -10,6 +10,7 @@ use meson_protocol::token::ClusterSecret;
 use serde::{Deserialize, Serialize};
 
 use super::Engine;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Change, Entry, Reader, Stored, TokenRecord};
@@ -54,6 +55,7 @@ impl Engine {
     ///
     /// # Errors
     /// The token was revoked, the cluster version is too low, or the shard is unavailable.
+    #[boxed]
     pub async fn store_sign_on(&self, token: TokenRecord) -> Result<TokenView, EngineError> {
         let key = ShardKey::cluster();
         // The previous release can neither store nor check these tokens.
@@ -68,6 +70,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard is unavailable.
+    #[boxed]
     pub async fn sign_ons(
         &self,
         after: Option<String>,

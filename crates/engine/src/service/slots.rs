@@ -7,6 +7,7 @@ use meson_protocol::api::{LimitView, Page, SlotHolder};
 use super::Engine;
 use super::lists::Coverage;
 use crate::catalog::limits::{ChangeLimit, Holder, ReadLimit};
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, check_name};
 use crate::foundation::layout::ShardKey;
 use crate::routing::{Leader, ShardCall, shard_call};
@@ -16,6 +17,7 @@ impl Engine {
     ///
     /// # Errors
     /// A shard is unavailable.
+    #[boxed]
     pub async fn limits(
         &self,
         after: Option<&str>,
@@ -65,6 +67,7 @@ impl Engine {
     ///
     /// # Errors
     /// The name or the number is invalid, or the shard is unavailable.
+    #[boxed]
     pub async fn set_limit(&self, name: &str, slots: u32) -> Result<(), EngineError> {
         check_name(ChangeLimit::ACTION, name)?;
         if slots > MAX_SLOTS {
@@ -81,6 +84,7 @@ impl Engine {
     ///
     /// # Errors
     /// The limit does not exist, or the shard is unavailable.
+    #[boxed]
     pub async fn remove_limit(&self, name: &str) -> Result<(), EngineError> {
         let limit = self.read_limit(name).await?;
         if limit.slots.is_none() {

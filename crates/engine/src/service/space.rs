@@ -8,6 +8,7 @@ use meson_protocol::api::{StoreFreed, StoreUsage};
 
 use super::Engine;
 use crate::catalog::artifacts::FindArtifacts;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::Delete;
@@ -20,6 +21,7 @@ impl Engine {
     ///
     /// # Errors
     /// An upgrade is not finished, or a shard or a store is unavailable.
+    #[boxed]
     pub async fn store_usage(&self) -> Result<StoreUsage, EngineError> {
         let node = self.node.clone();
         tokio::spawn(async move { freeing::usage(&node).await })
@@ -31,6 +33,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`store_usage`](Self::store_usage).
+    #[boxed]
     pub async fn free_store(&self, older_than: Duration) -> Result<StoreFreed, EngineError> {
         tokio::spawn(freeing::free(
             Node::clone(&self.node),
@@ -44,6 +47,7 @@ impl Engine {
     ///
     /// # Errors
     /// The artifact does not exist, an upgrade is not finished, or the shard is unavailable.
+    #[boxed]
     pub async fn delete_artifact(
         &self,
         name: String,

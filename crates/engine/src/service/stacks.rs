@@ -7,6 +7,7 @@ use meson_protocol::heartbeat::{Heartbeat, Instruction, RequestStacks, RunStacks
 use super::Engine;
 use super::iterations::parse_iteration;
 use crate::actors::calls::stacks::{ReadStacks, SendHeartbeat};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::ShardCall;
@@ -16,6 +17,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run's shard is unavailable.
+    #[boxed]
     pub async fn heartbeat(
         &self,
         task: TaskId,
@@ -35,6 +37,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run or the step does not exist, an upgrade is not finished, or the run's shard is unavailable.
+    #[boxed]
     pub async fn stacks(
         &self,
         run: &RunId,

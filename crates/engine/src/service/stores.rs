@@ -8,6 +8,7 @@ use meson_protocol::api::{ShapePlaces, StoreView};
 
 use super::Engine;
 use crate::admission::residency::members;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::{Leader, ShardCall, shard_call};
@@ -27,6 +28,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run's shard is unavailable.
+    #[boxed]
     pub async fn attempts_without_store(
         &self,
         run: &RunId,

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::Engine;
 use super::iterations::{outside, parse_iteration, read_step};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::{Json, Leader, ShardCall, shard_call};
@@ -47,6 +48,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run or the step does not exist, the filter or `after` is invalid, or the shard is unavailable.
+    #[boxed]
     pub async fn find_iterations(
         &self,
         run: &RunId,
@@ -75,6 +77,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run or the step does not exist, `within` does not fit the loops, or the shard is unavailable.
+    #[boxed]
     pub async fn step_progress(
         &self,
         run: &RunId,
@@ -99,6 +102,7 @@ impl Engine {
     /// # Errors
     /// The run or the step does not exist, the request is invalid, the matrix would be too large, or the shard
     /// is unavailable.
+    #[boxed]
     pub async fn step_matrix(
         &self,
         run: &RunId,

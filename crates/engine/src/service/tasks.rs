@@ -17,6 +17,7 @@ use super::Engine;
 use crate::actors::calls::attempts::{JoinGang, LeaveFiles, MarkReport, TellStep};
 use crate::actors::calls::dynamic::CallSteps;
 use crate::actors::calls::training::Save;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::digests_in;
@@ -24,6 +25,7 @@ use crate::runs::attempts::{AttemptAccess, ReadAccess, ReadPool};
 
 impl Engine {
     /// Returns the URLs of the coordinators, in the order in which the executor of a task should try them.
+    #[boxed]
     pub async fn urls_for(&self, task: TaskId, residency: &Residency) -> Vec<String> {
         let mut pool = String::new();
         if self.node.has_regional_pools()
@@ -42,6 +44,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run's shard is unavailable.
+    #[boxed]
     pub async fn attempt(&self, task: &TaskId) -> Result<Option<AttemptAccess>, EngineError> {
         self.access(task, false).await
     }
@@ -50,6 +53,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run's shard is unavailable.
+    #[boxed]
     pub async fn attempt_for_log(
         &self,
         task: &TaskId,
@@ -73,6 +77,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run's shard is unavailable.
+    #[boxed]
     pub async fn report_written(&self, task: TaskId) -> Result<(), EngineError> {
         let key = ShardKey::run(&task.run);
         self.node.ask(&key, MarkReport { task }).await
@@ -82,6 +87,7 @@ impl Engine {
     ///
     /// # Errors
     /// An upgrade is not finished, or the run's shard is unavailable.
+    #[boxed]
     pub async fn leave_files(&self, task: TaskId, folder: SavedFolder) -> Result<(), EngineError> {
         let key = ShardKey::run(&task.run);
         self.node.require(ClusterVersion::LEFT_FILES).await?;
@@ -92,6 +98,7 @@ impl Engine {
     ///
     /// # Errors
     /// An upgrade is not finished, or the run's shard is unavailable.
+    #[boxed]
     pub async fn save_training(
         &self,
         task: TaskId,
@@ -120,6 +127,7 @@ impl Engine {
     ///
     /// # Errors
     /// The call is invalid, or the run's shard is unavailable.
+    #[boxed]
     pub async fn call_steps(
         &self,
         task: TaskId,
@@ -150,6 +158,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run's shard is unavailable.
+    #[boxed]
     pub async fn task_message(&self, message: ExecutorMessage) -> Result<(), EngineError> {
         let Some(signal) = Signal::of_message(message) else {
             return Ok(());
@@ -162,6 +171,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run's shard is unavailable.
+    #[boxed]
     pub async fn join_gang(&self, task: TaskId, host: String) -> Result<Vec<String>, EngineError> {
         let key = ShardKey::run(&task.run);
         self.node.ask(&key, JoinGang { task, host }).await

@@ -9,6 +9,7 @@ use meson_protocol::token::{DataPlace, NamedToken, check_name, is_sign_on, offli
 
 use super::{Engine, sign_on};
 use crate::cluster::Cluster;
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Reader, Response, TokenRecord};
@@ -38,6 +39,7 @@ impl Engine {
     ///
     /// # Errors
     /// The request is invalid, another token has the name, or the shard is unavailable.
+    #[boxed]
     pub async fn create_token(&self, name: &str, request: CreateToken) -> Result<(), EngineError> {
         let invalid = |reason: String| EngineError::BadInput {
             action: PutToken::ACTION,
@@ -81,6 +83,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard is unavailable.
+    #[boxed]
     pub async fn tokens(&self) -> Result<Vec<TokenView>, EngineError> {
         let records = self.call_cluster(ListTokens {}).await?;
         let now = self.node.now();
@@ -91,6 +94,7 @@ impl Engine {
     ///
     /// # Errors
     /// The token does not exist, or the shard is unavailable.
+    #[boxed]
     pub async fn revoke_token(&self, name: &str) -> Result<(), EngineError> {
         if let Some(expires_at) = offline_expiry(name) {
             // A token that was created offline is not stored. A record without a digest revokes it.
@@ -119,6 +123,7 @@ impl Engine {
     ///
     /// # Errors
     /// The token was created offline, and has expired or was revoked. Or the replica lags, and its leader does not answer.
+    #[boxed]
     pub async fn check_token_here(
         &self,
         token: &NamedToken,
@@ -149,6 +154,7 @@ impl Engine {
     ///
     /// # Errors
     /// The token is not valid, or the shard is unavailable.
+    #[boxed]
     pub async fn check_token(&self, token: &NamedToken) -> Result<TokenRecord, TokenError> {
         let name = token.name().to_owned();
         let known = tokio::time::timeout(CHECK_TIMEOUT, self.call_cluster(FindToken { name }));

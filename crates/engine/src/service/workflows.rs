@@ -24,6 +24,7 @@ use crate::admission::{Submission, accept};
 use crate::catalog::copies::{before_response, files_in_json};
 use crate::catalog::secrets;
 use crate::cluster::Cluster;
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::jobs::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow, read_version};
@@ -45,6 +46,7 @@ impl Engine {
     ///
     /// # Errors
     /// The definition is invalid, the bundle is missing, or the shard is unavailable.
+    #[boxed]
     pub async fn deploy(
         &self,
         request: DeployWorkflow,
@@ -109,6 +111,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard is unavailable.
+    #[boxed]
     pub async fn owner_of_deployment(
         &self,
         workflow: &str,
@@ -242,6 +245,7 @@ impl Engine {
     ///
     /// # Errors
     /// A shard is unavailable.
+    #[boxed]
     pub async fn workflows(
         &self,
         after: Option<&str>,
@@ -270,6 +274,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or a shard is unavailable.
+    #[boxed]
     pub async fn workflow(&self, workflow: &str) -> Result<WorkflowView, EngineError> {
         let (key, name) = (ShardKey::workflow(workflow), workflow.to_owned());
         let shard = self.node.shard_at(&key);
@@ -288,13 +293,14 @@ impl Engine {
     ///
     /// # Errors
     /// The region does not know the workflow, or the shard is unavailable.
+    #[boxed]
     pub async fn workflow_here(&self, workflow: &str) -> Result<WorkflowView, EngineError> {
         let call = self.node.attach(ShowWorkflow {
             workflow: workflow.to_owned(),
         });
         if let Some(shard) = self.node.shard_at(&ShardKey::workflow(workflow)) {
             let may_lag = self.node.leaders().is_lost(&shard);
-            if let Some(reply) = Box::pin(self.node.ask_region(&shard, &call, may_lag)).await {
+            if let Some(reply) = self.node.ask_region(&shard, &call, may_lag).await {
                 return reply;
             }
         }
@@ -355,6 +361,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or the shard is unavailable.
+    #[boxed]
     pub async fn versions(&self, workflow: &str) -> Result<Vec<VersionView>, EngineError> {
         let call = ListVersions {
             workflow: workflow.to_owned(),
@@ -366,6 +373,7 @@ impl Engine {
     ///
     /// # Errors
     /// The version does not exist, or the shard is unavailable.
+    #[boxed]
     pub async fn version(
         &self,
         workflow: &str,
@@ -383,6 +391,7 @@ impl Engine {
     ///
     /// # Errors
     /// The version does not exist, the parameters are invalid, or a shard is unavailable.
+    #[boxed]
     pub async fn start_run(
         &self,
         workflow: &str,
@@ -432,6 +441,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or the shard is unavailable.
+    #[boxed]
     pub async fn workflow_owner(&self, workflow: &str) -> Result<Owner, EngineError> {
         Ok(self.registered(workflow).await?.owner)
     }
@@ -440,6 +450,7 @@ impl Engine {
     ///
     /// # Errors
     /// The shard is unavailable.
+    #[boxed]
     pub async fn owner_if_registered(&self, workflow: &str) -> Result<Option<Owner>, EngineError> {
         match self.workflow_owner(workflow).await {
             Err(error) if error.code() == "workflow_not_found" => Ok(None),
@@ -451,6 +462,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or the shard is unavailable.
+    #[boxed]
     pub async fn delete_workflow(&self, workflow: &str) -> Result<(), EngineError> {
         self.registered(workflow).await?;
         let call = RemoveWorkflow {
@@ -465,6 +477,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or the shard is unavailable.
+    #[boxed]
     pub async fn pause_workflow(
         &self,
         workflow: &str,
@@ -481,6 +494,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or the shard is unavailable.
+    #[boxed]
     pub async fn resume_workflow(&self, workflow: &str, by: &str) -> Result<(), EngineError> {
         self.change_workflow(workflow, by, WorkflowChange::Resume)
             .await
@@ -490,6 +504,7 @@ impl Engine {
     ///
     /// # Errors
     /// The period is invalid or too long, the workflow has no schedule, or the shard is unavailable.
+    #[boxed]
     pub async fn start_backfill(
         &self,
         workflow: &str,
@@ -529,6 +544,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or the shard is unavailable.
+    #[boxed]
     pub async fn stop_backfills(&self, workflow: &str, by: &str) -> Result<(), EngineError> {
         self.change_workflow(workflow, by, WorkflowChange::StopBackfills)
             .await
@@ -552,6 +568,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or the shard is unavailable.
+    #[boxed]
     pub async fn schedule_times(
         &self,
         workflow: &str,

@@ -19,6 +19,7 @@ use self::step::{
 use super::Engine;
 use super::iterations::parse_iteration;
 use crate::actors::{ActorLeader, ActorNode};
+use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::options::DRILL;
@@ -34,6 +35,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run, the step or the iteration does not exist, or the run's shard is unavailable.
+    #[boxed]
     pub async fn explain(
         &self,
         run: &RunId,
@@ -59,6 +61,7 @@ impl Engine {
     ///
     /// # Errors
     /// The run does not exist, or its shard is unavailable.
+    #[boxed]
     pub async fn explain_run(&self, run: &RunId) -> Result<RunExplanation, EngineError> {
         let call = ShowUnfinished {
             run: run.clone(),

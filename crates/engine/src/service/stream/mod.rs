@@ -33,6 +33,7 @@ use self::feed::{Changed, Changes, PAUSE, Page, RETRY, ReadChanges};
 use self::position::Position;
 use super::Engine;
 use super::lists::Coverage;
+use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::routing::{Leader, ShardCall, shard_call};
@@ -91,6 +92,7 @@ impl Engine {
     /// # Errors
     /// Nothing is watched, a watched run does not exist, the position is invalid, or no shard is
     /// available.
+    #[boxed]
     pub async fn watch(
         &self,
         watched: Watched,
