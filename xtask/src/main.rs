@@ -5,7 +5,7 @@
 //! * [`web`]: builds the web interface. [`wheel`]: builds the Python wheels. [`image`]: builds the container image.
 //! * [`docs`]: builds the manual as a site.
 //! * [`checks`]: checks of language and structure, for `verify`. [`linters`]: checks of Python and TypeScript.
-//! * [`phases`]: measures the time of each phase of a command.
+//! * [`phases`]: measures the time of each phase of a command. [`processor`]: counts processor time.
 //! * [`releases`], [`revision`]: build programs of earlier releases and of other revisions.
 //! * [`shell`]: prints a command and runs it.
 
@@ -17,6 +17,7 @@ mod docs;
 mod image;
 mod linters;
 mod phases;
+mod processor;
 mod releases;
 mod revision;
 mod setup;

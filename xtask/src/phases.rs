@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::processor;
 use crate::shell::say;
 
 /// The phases of a command. Several threads can run phases at the same time.
@@ -17,6 +18,8 @@ struct Phase {
     /// Time from the start of the command to the start of the phase.
     start: Duration,
     time: Duration,
+    /// The processor time of its programs, without that of inner phases.
+    processor: Duration,
     failed: bool,
 }
 
@@ -37,12 +40,13 @@ impl Phases {
     ) -> anyhow::Result<T> {
         say(name);
         let start = self.begin.elapsed();
-        let result = work();
+        let (result, processor) = processor::measure(work);
         let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         ended.push(Phase {
             name: name.to_owned(),
             start,
             time: self.begin.elapsed().saturating_sub(start),
+            processor,
             failed: result.is_err(),
         });
         result
@@ -63,13 +67,19 @@ impl Phases {
 fn table(mut phases: Vec<Phase>, total: Duration) -> String {
     phases.sort_by_key(|phase| phase.start);
     let clock = |time: Duration| format!("{}:{:02}", time.as_secs() / 60, time.as_secs() % 60);
-    let mut text = format!("{:>7}{:>7}  phase\n", "start", "time");
+    let mut text = format!("{:>7}{:>7}{:>11}  phase\n", "start", "time", "processor");
+    let all = clock(phases.iter().map(|phase| phase.processor).sum());
     for phase in phases {
         let (start, time) = (clock(phase.start), clock(phase.time));
+        let processor = clock(phase.processor);
         let mark = if phase.failed { ": FAILED" } else { "" };
-        let _ = writeln!(text, "{start:>7}{time:>7}  {}{mark}", phase.name);
+        let _ = writeln!(
+            text,
+            "{start:>7}{time:>7}{processor:>11}  {}{mark}",
+            phase.name
+        );
     }
-    let _ = writeln!(text, "{:>14}  total", clock(total));
+    let _ = writeln!(text, "{:>14}{all:>11}  total", clock(total));
     text
 }
 
@@ -83,14 +93,15 @@ mod tests {
             name: name.to_owned(),
             start: Duration::from_secs(start),
             time: Duration::from_secs(time),
+            processor: Duration::from_secs(2 * time),
             failed,
         };
         let phases = vec![phase("tests", 61, 605, true), phase("build", 0, 61, false)];
         let expected = [
-            "  start   time  phase",
-            "   0:00   1:01  build",
-            "   1:01  10:05  tests: FAILED",
-            "         11:06  total",
+            "  start   time  processor  phase",
+            "   0:00   1:01       2:02  build",
+            "   1:01  10:05      20:10  tests: FAILED",
+            "         11:06      22:12  total",
         ];
         let text = table(phases, Duration::from_secs(666));
         assert_eq!(text.lines().collect::<Vec<_>>(), expected);

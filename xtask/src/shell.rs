@@ -1,10 +1,13 @@
 //! Runs programs. Prints each command first, and fails with the program's own output.
 
 use std::ffi::OsStr;
+use std::io::Read;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail, ensure};
+
+use crate::processor;
 
 /// Returns the project's folder. It is read when the program runs, because clones may share a target folder.
 pub(crate) fn root() -> PathBuf {
@@ -122,7 +125,7 @@ pub(crate) fn run_beside<T>(
         // It may have ended already.
         let _ = process.kill();
     }
-    let status = process.wait()?;
+    let status = processor::wait(&mut process)?;
     let done = done?;
     if !status.success() {
         bail!("{text}: {status}");
@@ -133,18 +136,17 @@ pub(crate) fn run_beside<T>(
 /// Runs a command. Its output is shown only in the error.
 pub(crate) fn run_quietly(command: &mut Command) -> anyhow::Result<()> {
     let text = describe(command);
-    let output = command
-        .stdin(Stdio::null())
-        .output()
-        .with_context(|| format!("cannot start: {text}"))?;
-    if !output.status.success() {
-        bail!(
-            "{text}: {}\n{}{}",
-            output.status,
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr)
-        );
-    }
+    let (mut reader, writer) = std::io::pipe()?;
+    command.stdin(Stdio::null());
+    let process = command.stdout(writer.try_clone()?).stderr(writer).spawn();
+    // Otherwise the command would keep the pipe open.
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    let mut process = process.with_context(|| format!("cannot start: {text}"))?;
+    let mut output = Vec::new();
+    reader.read_to_end(&mut output)?;
+    let status = processor::wait(&mut process)?;
+    let output = String::from_utf8_lossy(&output);
+    ensure!(status.success(), "{text}: {status}\n{output}");
     Ok(())
 }
 

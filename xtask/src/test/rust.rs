@@ -47,7 +47,7 @@ impl RustTests {
         let mut list = shell::with_variables_of(&build, &nextest);
         list.args(["nextest", "list", "--workspace", "--tests"])
             .args(["--list-type", "binaries-only", "--message-format", "json"]);
-        shell::run_quietly(list.stdout(file))?;
+        shell::run(list.stdout(file))?;
         Ok(Self {
             nextest,
             programs,
