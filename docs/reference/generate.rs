@@ -1,7 +1,7 @@
 //! Writes the generated sections of the reference pages in this folder, and checks them in tests.
 //!
 //! The tests of `mesonctl`, `mesond` and `meson-api` include this file. To update the pages after a change:
-//! `MESON_WRITE_DOCS=1 cargo nextest run reference`.
+//! `MESON_WRITE_DOCS=1 cargo xtask test reference`.
 
 #![allow(
     dead_code,
@@ -41,7 +41,7 @@ pub(crate) fn check(page: &str, section: &str, expected: &str) {
     } else {
         assert!(
             found == expected,
-            "docs/reference/{page} is out of date; update it: MESON_WRITE_DOCS=1 cargo nextest run reference"
+            "docs/reference/{page} is out of date; update it: MESON_WRITE_DOCS=1 cargo xtask test reference"
         );
     }
 }

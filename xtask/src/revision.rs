@@ -43,7 +43,8 @@ pub(crate) fn build(
     // https://doc.rust-lang.org/cargo/reference/config.html#buildrustc-workspace-wrapper
     build.env("RUSTC_WORKSPACE_WRAPPER", "env");
     if patches.is_empty() {
-        // A release is built only once.
+        // A release is built only once, and is not debugged.
+        build.env("CARGO_PROFILE_DEV_DEBUG", "false");
         build.env("CARGO_INCREMENTAL", "0");
     }
     if release {

@@ -51,6 +51,34 @@ pub(crate) fn files() -> anyhow::Result<Vec<String>> {
     Ok(names.map(str::to_owned).collect())
 }
 
+/// Returns the files that differ from a commit, also new and deleted ones.
+pub(crate) fn changed_files(commit: &str) -> anyhow::Result<Vec<String>> {
+    let git = |arguments: &[&str]| {
+        let output = program("git").args(arguments).output()?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            output.status.success(),
+            "cannot list the changes since {commit}: {}",
+            error.trim()
+        );
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    };
+    let changed = git(&[
+        "diff",
+        "-z",
+        "--name-only",
+        "--no-renames",
+        "--end-of-options",
+        commit,
+        "--",
+    ])?;
+    let new = git(&["ls-files", "-z", "--others", "--exclude-standard"])?;
+    Ok((changed + &new)
+        .split_terminator('\0')
+        .map(str::to_owned)
+        .collect())
+}
+
 /// Prints a headline.
 pub(crate) fn say(text: impl AsRef<str>) {
     println!("\x1b[1m== {}\x1b[0m", text.as_ref());

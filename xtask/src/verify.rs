@@ -1,6 +1,6 @@
 //! `cargo xtask verify` checks the source without running it. `cargo xtask fix` repairs what a program can.
 
-use std::process::Command;
+use std::path::PathBuf;
 
 use crate::phases::Phases;
 use crate::setup::{cargo_tool, conda};
@@ -8,14 +8,14 @@ use crate::shell::{cargo, program, root, run};
 use crate::tools::from_conda;
 use crate::{checks, linters};
 
+pub(crate) const RUST_LINTS: &str = "lints and documentation of Rust";
+
 /// Checks language, structure, formatting, lints, dependencies and documentation. The quick checks come first.
 pub(crate) fn verify() -> anyhow::Result<()> {
     let phases = Phases::new();
     quick_checks(&phases)?;
     phases.run("lints of TypeScript", linters::typescript)?;
-    phases.run("lints and documentation of Rust", || {
-        run(checking_cargo().args(["check", "--workspace", "--all-targets", "--keep-going"]))
-    })?;
+    phases.run(RUST_LINTS, rust_lints)?;
     phases.run("workflows for GitHub", workflows)
 }
 
@@ -41,14 +41,17 @@ pub(crate) fn workflows() -> anyhow::Result<()> {
     run(&mut program(programs.join(NAME)))
 }
 
-/// Returns a command for cargo that runs clippy and rustdoc on each crate of ours that it compiles.
-pub(crate) fn checking_cargo() -> Command {
-    let mut cargo = cargo();
-    cargo.env(
-        "RUSTC_WORKSPACE_WRAPPER",
-        root().join("xtask/checked-rustc"),
-    );
-    cargo
+/// Runs clippy and rustdoc on each crate of ours that has changed since its last check.
+pub(crate) fn rust_lints() -> anyhow::Result<()> {
+    let mut check = cargo();
+    check.args(["check", "--workspace", "--all-targets", "--keep-going"]);
+    // With this wrapper, cargo does not take the results of a plain `cargo check`.
+    run(check.env("RUSTC_WORKSPACE_WRAPPER", checked_rustc()))
+}
+
+/// Returns a wrapper for rustc that runs clippy and rustdoc on our crates.
+pub(crate) fn checked_rustc() -> PathBuf {
+    root().join("xtask/checked-rustc")
 }
 
 /// Formats the code and applies the fixes that the linters suggest.

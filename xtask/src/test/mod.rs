@@ -7,12 +7,16 @@
 //! ```
 //!
 //! * [`rust`], [`python`], [`clusters`]: the commands of the suites.
-//! * [`left_out`]: the tests that could not run.
+//! * [`scope`]: selects the tests that an edit can affect, by the packages of the [`workspace`].
+//! * [`left_out`]: the tests that could not run. [`slowest`]: those that took the most time.
 
 mod clusters;
 mod left_out;
 mod python;
 mod rust;
+mod scope;
+mod slowest;
+mod workspace;
 
 use std::collections::BTreeSet;
 use std::panic::resume_unwind;
@@ -24,10 +28,14 @@ use clap::Args;
 
 use self::left_out::LeftOut;
 use self::rust::RustTests;
+use self::scope::Scope;
+use self::workspace::Workspace;
 use crate::phases::Phases;
 use crate::shell::{self, say};
 use crate::tools::{Tool, Tools};
 use crate::{linters, releases, verify, web};
+
+const BUILD: &str = "build of programs and tests";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -39,6 +47,10 @@ pub(crate) struct Options {
     /// `differential` generated Python workflows.
     #[arg(long, conflicts_with = "quick")]
     long: bool,
+    /// Run the checks, and only the tests that the changes since this commit can affect. Uncommitted ones count too.
+    #[arg(long, value_name = "COMMIT", num_args = 0..=1, require_equals = true, default_missing_value = "HEAD")]
+    #[arg(conflicts_with_all = ["long", "filter"])]
+    changed: Option<String>,
     /// Skip the checks of `cargo xtask verify`.
     #[arg(long)]
     no_verify: bool,
@@ -47,17 +59,24 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    slowest::forget()?;
     let run = TestRun {
         phases: Phases::new(),
         left_out: LeftOut::new()?,
+        workspace: Workspace::read()?,
+    };
+    let scope = match &options.changed {
+        Some(commit) => Scope::of_files(&run.workspace, &shell::changed_files(commit)?),
+        None => Scope::everything(&run.workspace),
     };
     let result = match (&options.filter, options.quick) {
         (filter, _) if options.long => run.long(filter.as_deref()),
         (Some(filter), true) => run.filtered("quick", filter),
         (Some(filter), false) => run.filtered("default", filter),
-        (None, true) => run.quick(),
-        (None, false) => run.full(!options.no_verify),
+        (None, true) => run.quick(&scope),
+        (None, false) => run.full(&scope, !options.no_verify),
     };
+    slowest::print()?;
     run.phases.print();
     result.and(run.left_out.report())
 }
@@ -65,67 +84,115 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 struct TestRun {
     phases: Phases,
     left_out: LeftOut,
+    workspace: Workspace,
 }
 
 impl TestRun {
-    /// Runs all tests, even after one has failed.
-    fn full(&self, verifies: bool) -> anyhow::Result<()> {
-        let (tools, rust) = self.prepare(verifies)?;
-        let folders = python::folders()?;
-        all_passed(std::thread::scope(|scope| {
-            let idle = scope.spawn(|| {
-                let suites = [
-                    ("examples in the documentation", rust.examples()),
-                    (
-                        "simulations and state machines",
-                        rust.command("simulations"),
-                    ),
-                ];
-                suites.map(|(name, suite)| {
-                    self.quiet_suite(name, &tools, || Ok(shell::at_low_priority(&suite)))
-                })
-            });
-            let others = scope.spawn(|| {
-                let mut results = Vec::new();
-                for folder in &folders {
-                    let name = format!("tests of {folder}");
-                    results.push(self.quiet_suite(&name, &tools, || python::all(folder)));
-                }
-                results.extend(self.front_ends(&tools, &format!("not ({})", python::LARGE)));
-                results.push(self.phase("tests of TypeScript", web::test));
-                // The build needs all processors, and the last tests of Rust do not.
-                if verifies {
-                    results.push(self.phase("lints of TypeScript", linters::typescript));
-                }
-                results
-            });
-            let mut results = vec![self.rust_suite(&tools, rust.command("full"))];
+    /// Runs all tests of the scope, even after one has failed.
+    fn full(&self, scope: &Scope, verifies: bool) -> anyhow::Result<()> {
+        let (tools, rust) = self.prepare(scope, verifies)?;
+        all_passed(std::thread::scope(|threads| {
+            let others = threads.spawn(|| self.other_languages(&tools, scope, verifies));
+            let mut results = Vec::new();
+            if let Some(rust) = &rust {
+                let idle = threads.spawn(|| {
+                    let simulations = rust.command_for("simulations", scope);
+                    let suites = [
+                        ("examples in the documentation", rust.examples()),
+                        ("simulations and state machines", simulations),
+                    ];
+                    suites.map(|(name, suite)| {
+                        self.quiet_suite(name, &tools, || Ok(shell::at_low_priority(&suite)))
+                    })
+                });
+                results.push(self.rust_suite(&tools, rust.command_for("full", scope)));
+                results.extend(joined(idle));
+            }
             results.extend(joined(others));
-            results.extend(joined(idle));
             results
         }))
     }
 
-    /// Builds all programs and tests. Installs programs and runs the checks at the same time.
-    fn prepare(&self, verifies: bool) -> anyhow::Result<(Tools, RustTests)> {
+    fn other_languages(
+        &self,
+        tools: &Tools,
+        scope: &Scope,
+        verifies: bool,
+    ) -> Vec<anyhow::Result<()>> {
+        let mut results = Vec::new();
+        if scope.python {
+            match python::folders() {
+                Ok(folders) => results.extend(folders.iter().map(|folder| {
+                    self.quiet_suite(&format!("tests of {folder}"), tools, || python::all(folder))
+                })),
+                Err(error) => results.push(Err(error)),
+            }
+            results.extend(self.front_ends(tools, &format!("not ({})", python::LARGE)));
+        } else {
+            results.push(self.python_files(tools, scope));
+        }
+        if scope.typescript {
+            results.push(self.phase("tests of TypeScript", web::test));
+        }
+        // The build needs all processors, and the last tests of Rust do not.
+        if verifies {
+            results.push(self.phase("lints of TypeScript", linters::typescript));
+        }
+        results
+    }
+
+    fn python_files(&self, tools: &Tools, scope: &Scope) -> anyhow::Result<()> {
+        match python::existing(&scope.python_files) {
+            files if files.is_empty() => Ok(()),
+            files => self.quiet_suite("changed tests of Python", tools, || python::some(&files)),
+        }
+    }
+
+    /// Builds the programs and the tests. Installs programs and runs the checks at the same time.
+    fn prepare(&self, scope: &Scope, verifies: bool) -> anyhow::Result<(Tools, Option<RustTests>)> {
         let mut tools = Tools::new()?;
-        let rust = std::thread::scope(|scope| {
+        let rust = std::thread::scope(|threads| {
             let installing =
-                scope.spawn(|| self.phases.run("installation", || tools.install_all()));
+                threads.spawn(|| self.phases.run("installation", || tools.install_all()));
             self.phase("build of the web interface", web::build)?;
-            self.phases.run("build of programs and tests", || {
-                RustTests::build(verifies, || {
-                    if verifies {
-                        verify::quick_checks(&self.phases)?;
-                        self.phase("workflows for GitHub", verify::workflows)?;
-                    }
-                    let mut problems = joined(installing)?.into_iter();
-                    problems.try_for_each(|it| self.left_out.excuse("installation", Err(it.into())))
-                })
+            self.build_scope(scope, verifies, || {
+                if verifies {
+                    verify::quick_checks(&self.phases)?;
+                    self.phase("workflows for GitHub", verify::workflows)?;
+                }
+                let mut problems = joined(installing)?.into_iter();
+                problems.try_for_each(|it| self.left_out.excuse("installation", Err(it.into())))
             })
         })?;
-        self.phase("build of the released client", || releases::clients(1))?;
+        if verifies && !rust.as_ref().is_some_and(|it| it.is_linted) {
+            self.phases.run(verify::RUST_LINTS, verify::rust_lints)?;
+        }
+        if scope.has_system_tests() {
+            self.phase("build of the released client", || releases::clients(1))?;
+        }
         Ok((tools, rust))
+    }
+
+    /// Builds what the scope needs, and runs `work` too. `None`: it has no tests of Rust.
+    fn build_scope(
+        &self,
+        scope: &Scope,
+        lints: bool,
+        work: impl FnOnce() -> anyhow::Result<()>,
+    ) -> anyhow::Result<Option<RustTests>> {
+        self.phases.run(BUILD, || {
+            if *scope == Scope::everything(&self.workspace) {
+                return RustTests::build_all(lints, work).map(Some);
+            }
+            work()?;
+            if scope.python || !scope.python_files.is_empty() {
+                rust::build_programs()?;
+            }
+            let packages = Some(scope.packages()).filter(|it| !it.is_empty());
+            packages
+                .map(|it| RustTests::build(&self.workspace, &it))
+                .transpose()
+        })
     }
 
     /// Runs the selected tests of the front end on the oldest and the newest Python.
@@ -139,25 +206,25 @@ impl TestRun {
         })
     }
 
-    fn quick(&self) -> anyhow::Result<()> {
-        let (tools, rust) = (Tools::new()?, self.build()?);
-        all_passed(std::thread::scope(|scope| {
-            let python = scope
-                .spawn(|| self.quiet_suite("Python front end", &tools, || python::front_end(None)));
-            vec![
-                self.rust_suite(&tools, rust.command("quick")),
-                joined(python),
-            ]
+    fn quick(&self, scope: &Scope) -> anyhow::Result<()> {
+        let (tools, rust) = (Tools::new()?, self.build_scope(scope, false, || Ok(()))?);
+        all_passed(std::thread::scope(|threads| {
+            let python = threads.spawn(|| match scope.python || !scope.python_files.is_empty() {
+                true => self.quiet_suite("Python front end", &tools, || python::front_end(None)),
+                false => Ok(()),
+            });
+            let rust = rust.map(|it| self.rust_suite(&tools, it.command_for("quick", scope)));
+            rust.into_iter().chain([joined(python)]).collect()
         }))
     }
 
     fn long(&self, filter: Option<&str>) -> anyhow::Result<()> {
         let callbacks = || {
-            self.build()?;
+            self.phases.run(BUILD, rust::build_programs)?;
             self.quiet_suite("tests of the callbacks", &Tools::new()?, python::callbacks)
         };
         let clusters = || {
-            self.build()?;
+            self.phases.run(BUILD, rust::build_programs)?;
             self.quiet_suite(
                 "tests on shared clusters",
                 &Tools::new()?,
@@ -165,11 +232,11 @@ impl TestRun {
             )
         };
         let cgroups = || {
-            self.build()?;
+            self.phases.run(BUILD, rust::build_programs)?;
             self.quiet_suite("tests of control groups", &Tools::new()?, clusters::cgroups)
         };
         let differential = || {
-            self.build()?;
+            self.phases.run(BUILD, rust::build_programs)?;
             let mut tools = Tools::new()?;
             Tool::named("Python packages").map_or(Ok(()), |it| tools.install(it))?;
             self.quiet_suite("generated Python workflows", &tools, python::differential)
@@ -194,11 +261,17 @@ impl TestRun {
     /// Runs some tests. If a test reports a missing tool, installs it and runs that test again.
     fn filtered(&self, profile: &str, filter: &str) -> anyhow::Result<()> {
         let mut tools = Tools::new()?;
+        let packages = self.workspace.with_text(filter)?;
+        ensure!(
+            !packages.is_empty(),
+            "cannot find a test of Rust with {filter:?} in its name; check the spelling"
+        );
         let mut selection = vec![filter.to_owned()];
         let (mut tried, mut results) = (BTreeSet::new(), Vec::new());
         loop {
             // In each round, because `mesond` contains the web interface once it is built.
-            let mut suite = self.build()?.command(profile);
+            let build = || RustTests::build(&self.workspace, &packages);
+            let mut suite = self.phases.run(BUILD, build)?.command(profile);
             suite.arg("--").args(&selection);
             results.push(self.rust_suite(&tools, suite));
             let mut missing = self.left_out.tests_by_need()?;
@@ -220,12 +293,6 @@ impl TestRun {
             }
             selection = [vec!["--exact".to_owned()], again].concat();
         }
-    }
-
-    fn build(&self) -> anyhow::Result<RustTests> {
-        self.phases.run("build of programs and tests", || {
-            RustTests::build(false, || Ok(()))
-        })
     }
 
     /// Runs a phase. It is left out if this user cannot install what it needs.

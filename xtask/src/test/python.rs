@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::slowest;
 use crate::setup;
 use crate::shell::{self, cache, program, root, target};
 use crate::tools::{from_conda, path_with};
@@ -60,6 +61,22 @@ pub(super) fn folders() -> anyhow::Result<BTreeSet<String>> {
 /// Returns the command for all tests of a folder.
 pub(super) fn all(folder: &str) -> anyhow::Result<Command> {
     pytest(&cache()?.join("venv"), folder)
+}
+
+/// Returns those files of the package that have not been deleted.
+pub(super) fn existing(files: &BTreeSet<String>) -> Vec<&String> {
+    let folder = root().join(PACKAGE);
+    files
+        .iter()
+        .filter(|it| folder.join(it).is_file())
+        .collect()
+}
+
+/// Returns the command for these files with tests of the package.
+pub(super) fn some(files: &[&String]) -> anyhow::Result<Command> {
+    let mut pytest = all(PACKAGE)?;
+    pytest.args(files);
+    Ok(pytest)
 }
 
 /// Returns the command that compares `local()` with a coordinator, continued runs with fresh ones, and scripts with `sh`, on more examples.
@@ -120,9 +137,12 @@ pub(super) fn callbacks() -> anyhow::Result<Command> {
 fn pytest(venv: &Path, folder: &str) -> anyhow::Result<Command> {
     let python = venv.join("bin/python3");
     setup::write_bytecode(&python, &root().join(PACKAGE).join("src"))?;
+    let suite = venv.file_name().unwrap_or_default().display();
+    let report = slowest::report_of(&format!("{suite}-{}", folder.replace('/', "-")))?;
     let mut pytest = program(python);
     pytest
         .arg(root().join("xtask/run_pytest.py"))
+        .arg(format!("--junitxml={}", report.display()))
         .current_dir(root().join(folder))
         .env("PATH", path_with(venv)?)
         .env("MESON_BIN", target("debug"));

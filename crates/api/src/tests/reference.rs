@@ -35,6 +35,6 @@ fn openapi_file_of_the_interface_matches_the_reference() {
     }
     assert!(
         std::fs::read_to_string(path).unwrap() == expected,
-        "web/openapi.json is out of date; update it: MESON_WRITE_DOCS=1 cargo nextest run reference"
+        "web/openapi.json is out of date; update it: MESON_WRITE_DOCS=1 cargo xtask test reference"
     );
 }

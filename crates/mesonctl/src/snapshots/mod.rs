@@ -1,6 +1,6 @@
 //! Compares the main outputs with the text files in this folder. `answers.json` has real responses of a coordinator.
 //!
-//! To update the text files after a change: `MESON_WRITE_DOCS=1 cargo nextest run snapshots`.
+//! To update the text files after a change: `MESON_WRITE_DOCS=1 cargo xtask test snapshots`.
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
