@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use super::lists::Coverage;
-use super::workflows::recent_run;
+use super::workflow_views::recent_run;
 use crate::catalog::present;
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;

@@ -11,7 +11,7 @@
 //! * [`lists`]: lists of runs and artifacts from all shards. [`run_filter`]: which runs they contain.
 //! * [`iterations`]: states, failures and retries of a loop's iterations. [`sweeps`]: searches and summarizes them.
 //! * [`data`]: single artifacts and bundles. [`tasks`]: requests of executors.
-//! * [`workflows`]: registered workflows. [`secrets`]: secrets of steps. [`stream`]: changes of runs and
+//! * [`workflows`]: registered workflows; [`workflow_views`]: reads them. [`secrets`]: secrets of steps. [`stream`]: changes of runs and
 //!   workflows, as they happen.
 //!   [`slots`]: limits that steps and runs share.
 //! * [`gates`]: signals, and steps that wait for a decision.
@@ -69,6 +69,7 @@ mod taken_over;
 mod tasks;
 mod time_left;
 mod tokens;
+mod workflow_views;
 mod workflows;
 
 use std::collections::BTreeMap;

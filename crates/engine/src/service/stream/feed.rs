@@ -18,7 +18,7 @@ use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::machine::{Announced, Entry, Reader};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 use crate::runs::summary::summary;
-use crate::service::workflows::workflow_view;
+use crate::service::workflow_views::workflow_view;
 
 /// Maximum number of changes that are read at a time.
 const PAGE: usize = 256;
