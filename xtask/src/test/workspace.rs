@@ -115,13 +115,18 @@ mod tests {
     fn one_package_gives_all_the_features_of_the_workspace() {
         let resolved = |selection: &[&str]| {
             let mut tree = cargo();
-            tree.args(["tree", "--prefix=none", "--format={p} {f}"]);
+            tree.args(["tree", "--prefix=none", "--format={p}|{f}"]);
             let lines = shell::prints(tree.args(selection)).replace(" (*)", "");
             // Our own packages have a path.
             let lines = lines
                 .lines()
                 .filter(|it| !it.is_empty() && !it.contains(" (/"));
-            BTreeSet::from_iter(lines.map(str::to_owned))
+            // A package for build scripts and for programs may have one line or two, so this takes each feature alone.
+            let mut features = BTreeSet::new();
+            for (package, all) in lines.filter_map(|it| it.split_once('|')) {
+                features.extend(all.split(',').map(|it| format!("{package} {it}")));
+            }
+            features
         };
         let (all, own) = (
             resolved(&["--workspace"]),
