@@ -37,7 +37,7 @@ fn plan(rounds: u32, seed: u64, power_loss: Option<PowerLoss>) -> Plan {
 
 #[tokio::test]
 async fn kills_lose_no_acknowledged_command() {
-    let rounds = meson_tests::amount(60, 200);
+    let rounds = 200;
     let report = run(&plan(rounds, 1, None)).await.unwrap();
     assert_eq!(report.rounds, rounds);
     assert!(

@@ -75,13 +75,12 @@ fn broken_agent_in_a_full_pool_fails_no_step() {
 
 #[test]
 fn consensus_keeps_commands_with_fresh_seeds() {
-    let seeds = amount("2", "6");
-    simulate(&["--subject", "consensus", "--seeds", seeds]);
+    simulate(&["--subject", "consensus", "--seeds", "6"]);
 }
 
 #[test]
 fn clusters_keep_their_promises_with_fresh_seeds() {
-    let seeds = amount("1", "4");
+    let seeds = amount("2", "4");
     simulate(&["--subject", "cluster", "--seeds", seeds]);
 }
 

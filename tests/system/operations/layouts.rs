@@ -121,7 +121,7 @@ fn weak_layouts_are_named() {
             "{printed}"
         );
         // Each trial takes a minute or two.
-        if amount(false, true) {
+        if seed == 1 || amount(false, true) {
             let (code, report) = test(
                 &site,
                 &format!("--config ../layout.toml --scenario layout --seed {seed}"),
@@ -167,9 +167,7 @@ fn zone_with_two_of_three_nodes_is_named() {
         check,
         "warning  layout: without zone local/a: the whole cluster stops",
     );
-    if amount(false, true) {
-        let (code, kinds) = confirmed(&site);
-        let expected = "node zone! zone region! store pool";
-        assert_eq!((code, kinds.as_str()), (4, expected));
-    }
+    let (code, kinds) = confirmed(&site);
+    let expected = "node zone! zone region! store pool";
+    assert_eq!((code, kinds.as_str()), (4, expected));
 }

@@ -96,7 +96,7 @@ fn wrong_resume_of_a_training_is_named() {
     mistake(&report, "checkpoint_ignored", "fit");
     assert_eq!((code, reactions(&report)), (4, vec!["restarted"; 4]));
     // These take the same way through the harness as the first mistake.
-    for seed in 1..=amount(0, 3) {
+    for seed in 1..=amount(1, 3) {
         for planted in ["random-state", "repeated-epoch"] {
             let (_, report) = test(&site, &format!("--seed {seed} {}", training(planted)));
             mistake(&report, "result_differs", "fit");
