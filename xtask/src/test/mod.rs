@@ -60,14 +60,15 @@ pub(crate) struct Options {
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     slowest::forget()?;
+    let workspace = Workspace::read()?;
+    let scope = match &options.changed {
+        Some(commit) => Scope::of_files(&workspace, &shell::changed_files(commit)?),
+        None => Scope::everything(&workspace),
+    };
     let run = TestRun {
         phases: Phases::new(),
         left_out: LeftOut::new()?,
-        workspace: Workspace::read()?,
-    };
-    let scope = match &options.changed {
-        Some(commit) => Scope::of_files(&run.workspace, &shell::changed_files(commit)?),
-        None => Scope::everything(&run.workspace),
+        workspace,
     };
     let result = match (&options.filter, options.quick) {
         (filter, _) if options.long => run.long(filter.as_deref()),
