@@ -117,10 +117,7 @@ mod tests {
             let mut tree = cargo();
             tree.args(["tree", "--prefix=none", "--format={p}|{f}"]);
             let lines = shell::prints(tree.args(selection)).replace(" (*)", "");
-            // Our own packages have a path.
-            let lines = lines
-                .lines()
-                .filter(|it| !it.is_empty() && !it.contains(" (/"));
+            let lines = lines.lines().filter(|it| !it.starts_with("xtask "));
             // A package for build scripts and for programs may have one line or two, so this takes each feature alone.
             let mut features = BTreeSet::new();
             for (package, all) in lines.filter_map(|it| it.split_once('|')) {
