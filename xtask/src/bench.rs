@@ -54,7 +54,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut build = cargo();
     build.args(["build", "--quiet", "--profile=dist", "--workspace"]);
     // With this profile, each further program would take minutes to link.
-    let measured = [&releases::PROGRAMS[..], &["minimesos"]].concat();
+    let measured = releases::STARTED;
     for name in measured.iter().chain(&["bench"]) {
         build.args(["--bin", name]);
     }

@@ -9,6 +9,8 @@ use crate::shell::{self, program, root};
 
 /// The programs in the wheel and in the image.
 pub(crate) const PROGRAMS: [&str; 3] = ["mesond", "mesonctl", "meson-executor"];
+/// The programs that tests and benchmarks start. Each has a package of the same name.
+pub(crate) const STARTED: [&str; 4] = [PROGRAMS[0], PROGRAMS[1], PROGRAMS[2], "minimesos"];
 
 /// Returns a folder with these programs of a release, and with its Python package in `python`.
 fn provide(

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::scope::Scope;
 use super::workspace::{FEATURES, Workspace};
-use crate::releases::PROGRAMS;
+use crate::releases::STARTED;
 use crate::shell::{self, cache, cargo, program, target};
 use crate::{setup, verify};
 
@@ -112,8 +112,7 @@ impl RustTests {
 
 /// Builds the programs that tests start. Cargo does not build them for the tests of other packages.
 pub(super) fn build_programs() -> anyhow::Result<()> {
-    let names = PROGRAMS.iter().chain(&["minimesos"]);
-    let names = names.map(|name| format!("--bin={name}"));
+    let names = STARTED.map(|name| format!("--bin={name}"));
     shell::run(cargo().args(["build", "--workspace"]).args(names))
 }
 

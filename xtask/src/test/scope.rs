@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::workspace::Workspace;
+use crate::releases::STARTED;
 
-/// The packages with the programs that tests start.
-const PROGRAMS: [&str; 4] = ["mesond", "mesonctl", "meson-executor", "minimesos"];
 const SYSTEM_TESTS: &str = "meson-tests";
 const CHAOS: &str = "meson-chaos";
 
@@ -118,7 +117,7 @@ impl Scope {
 
     fn add_packages(&mut self, workspace: &Workspace, changed: &[&str]) {
         let built = workspace.built_from(changed);
-        if PROGRAMS.iter().any(|it| built.contains(it)) {
+        if STARTED.iter().any(|it| built.contains(it)) {
             self.add_tests(&[(SYSTEM_TESTS, ""), (CHAOS, "")]);
             self.python = true;
         }
