@@ -5,10 +5,11 @@ use std::path::Path;
 use anyhow::Context;
 use clap::Args;
 
+use crate::revision::Profile;
 use crate::setup::{self, Need};
 use crate::shell::{self, cache, cargo, program, root, target};
 use crate::tools::{Tool, Tools};
-use crate::{releases, web};
+use crate::{dist, releases, web};
 
 /// One of the compared engines uses it.
 const POSTGRESQL: Need = Need {
@@ -49,17 +50,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         return shell::run(program(target("debug").join("bench")).arg("--pages"));
     }
     // One part measures the web interface in a browser.
-    web::build()?;
     setup::debian(&[setup::BROWSER])?;
-    let mut build = cargo();
-    build.args(["build", "--quiet", "--profile=dist", "--workspace"]);
-    // With this profile, each further program would take minutes to link.
     let measured = releases::STARTED;
-    for name in measured.iter().chain(&["bench"]) {
-        build.args(["--bin", name]);
-    }
-    shell::run(&mut build)?;
-    let mut bench = program(target("dist").join("bench"));
+    let programs = dist::build(&[&measured[..], &["bench"]].concat())?;
+    let mut bench = program(programs.join("bench"));
     // Kubernetes is large, and few parts use it.
     let names = |word: &str| options.arguments.iter().any(|it| it.contains(word));
     let selects = names("--only") || names("--trace");
@@ -133,7 +127,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     while let Some(argument) = arguments.next() {
         bench.arg(argument);
         if argument == "--previous" && arguments.peek().is_none_or(|it| it.starts_with('-')) {
-            bench.arg(releases::previous(&measured, true)?);
+            bench.arg(releases::previous(&measured, Profile::Dist)?);
         }
     }
     shell::run(&mut bench)

@@ -3,6 +3,7 @@
 use clap::Args;
 
 use crate::releases;
+use crate::revision::Profile;
 use crate::setup::Unavailable;
 use crate::shell::{self, cargo, program, target};
 use crate::tools::{Tool, Tools};
@@ -48,7 +49,7 @@ pub(crate) fn run(name: &str, options: &Options) -> anyhow::Result<()> {
     if wanted("upgrade") || wanted("growth") {
         chaos
             .arg("--previous")
-            .arg(releases::previous(&["mesond"], release)?);
+            .arg(releases::previous(&["mesond"], Profile::of(release))?);
     }
     let mut tools = Tools::new()?;
     for (scenario, need) in [

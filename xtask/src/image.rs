@@ -6,8 +6,8 @@ use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::releases::PROGRAMS;
-use crate::shell::{self, cache, cargo, program, root, say, target};
-use crate::{releases, setup, web};
+use crate::shell::{self, cache, program, root, say};
+use crate::{dist, releases, setup};
 
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The same version as in `sdk/python/pyproject.toml`.
@@ -25,19 +25,8 @@ pub(crate) struct Options {
 
 pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
     releases::check_tag()?;
-    web::build()?;
     let _engine = setup::docker()?;
-    say("building programs without libraries");
-    // With an explicit target, the flags do not apply to build scripts.
-    let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    let mut build = cargo();
-    build
-        .args(["build", "--profile=dist", "--target", &triple])
-        .env("RUSTFLAGS", "-C target-feature=+crt-static");
-    for name in PROGRAMS {
-        build.args(["--bin", name]);
-    }
-    shell::run(&mut build)?;
+    let programs = dist::build_static()?;
     let folder = cache()?.join("image");
     std::fs::create_dir_all(&folder)?;
     let copy = |from: &Path| {
@@ -46,7 +35,7 @@ pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
             .with_context(|| format!("cannot copy {}", from.display()))
     };
     for name in PROGRAMS {
-        copy(&target(&triple).join("dist").join(name))?;
+        copy(&programs.join(name))?;
     }
     copy(&root().join("cluster-config/kubernetes/Dockerfile"))?;
     ensure!(
@@ -76,7 +65,7 @@ pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
 
 /// Unpacks the wheel of uv for musl, whose program needs no libraries.
 fn add_uv(folder: &Path) -> anyhow::Result<()> {
-    let (venv, target) = (cache()?.join("wheel"), folder.join("uv"));
+    let (venv, target) = (cache()?.join("pip"), folder.join("uv"));
     setup::venv(&venv, &["pip"])?;
     if target.exists() {
         std::fs::remove_dir_all(&target)?;

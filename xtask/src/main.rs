@@ -13,6 +13,7 @@ mod bench;
 mod chaos;
 mod checks;
 mod demo;
+mod dist;
 mod docs;
 mod image;
 mod linters;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use crate::revision;
+use crate::revision::{self, Profile};
 use crate::shell::{self, program, root};
 
 /// The programs in the wheel and in the image.
@@ -17,15 +17,15 @@ fn provide(
     version: &str,
     revision: &str,
     names: &[&str],
-    optimized: bool,
+    profile: Profile,
 ) -> anyhow::Result<PathBuf> {
-    let profile = if optimized { "release" } else { "debug" };
-    let folder = shell::cache()?.join(format!("releases/{version}-{revision}-{profile}"));
+    let kind = profile.folder();
+    let folder = shell::cache()?.join(format!("releases/{version}-{revision}-{kind}"));
     std::fs::create_dir_all(&folder)
         .with_context(|| format!("cannot make {}", folder.display()))?;
     for name in names.iter().filter(|name| !folder.join(name).is_file()) {
         shell::say(format!("building {name} of release {version}, once"));
-        revision::build(revision, &[], name, optimized, &folder.join(name)).with_context(|| {
+        revision::build(revision, &[], name, profile, &folder.join(name)).with_context(|| {
             format!(
                 "cannot build {name} of release {version}; it needs a clone with the whole history"
             )
@@ -40,13 +40,13 @@ fn provide(
 }
 
 /// Does the same for the release in `chaos/previous-release`.
-pub(crate) fn previous(names: &[&str], optimized: bool) -> anyhow::Result<PathBuf> {
+pub(crate) fn previous(names: &[&str], profile: Profile) -> anyhow::Result<PathBuf> {
     let text = read(&root().join("chaos/previous-release"))?;
     let (version, revision) = text
         .trim()
         .split_once(' ')
         .context("chaos/previous-release must have a version and a revision")?;
-    provide(version, revision, names, optimized)
+    provide(version, revision, names, profile)
 }
 
 /// Provides `mesonctl` and the Python package of the newest releases in `tests/released/clients.txt`, at most `count`.
@@ -59,7 +59,7 @@ pub(crate) fn clients(count: usize) -> anyhow::Result<()> {
         .take(count)
     {
         let revision = read(&released.join(version).join("revision"))?;
-        provide(version, revision.trim(), &["mesonctl"], false)?;
+        provide(version, revision.trim(), &["mesonctl"], Profile::Debug)?;
     }
     Ok(())
 }

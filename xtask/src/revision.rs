@@ -6,12 +6,44 @@ use anyhow::Context;
 
 use crate::shell::{self, cargo, program, target};
 
+/// A profile of `Cargo.toml`.
+#[derive(Clone, Copy)]
+pub(crate) enum Profile {
+    Debug,
+    Release,
+    Dist,
+}
+
+impl Profile {
+    /// Returns the profile for the option `--release`.
+    pub(crate) fn of(release: bool) -> Self {
+        if release { Self::Release } else { Self::Debug }
+    }
+
+    /// Returns the name of cargo's folder for it.
+    pub(crate) fn folder(self) -> &'static str {
+        match self {
+            Self::Debug => "debug",
+            Self::Release => "release",
+            Self::Dist => "dist",
+        }
+    }
+
+    fn option(self) -> &'static str {
+        match self {
+            Self::Debug => "--profile=dev",
+            Self::Release => "--profile=release",
+            Self::Dist => "--profile=dist",
+        }
+    }
+}
+
 /// Builds a program of a revision with these patches, and copies it to `to`.
 pub(crate) fn build(
     revision: &str,
     patches: &[PathBuf],
     name: &str,
-    release: bool,
+    profile: Profile,
     to: &Path,
 ) -> anyhow::Result<()> {
     let source = shell::cache()?.join("source");
@@ -29,13 +61,13 @@ pub(crate) fn build(
             )
         })?;
     }
-    let profile = if release { "release" } else { "debug" };
     let mut build = cargo();
     build.args(["build", "--quiet", "--workspace", "--bin", name]);
+    build.arg(profile.option());
     build.arg("--manifest-path").arg(source.join("Cargo.toml"));
     // Only the finished program goes to another folder, so that it does not replace the one of this revision.
     // https://doc.rust-lang.org/cargo/reference/config.html#buildbuild-dir
-    let (ours, programs) = (target(profile), source.join("target"));
+    let (ours, programs) = (target(profile.folder()), source.join("target"));
     let shared = ours.parent().context("the target folder has no parent")?;
     build.env("CARGO_BUILD_BUILD_DIR", shared);
     build.arg("--target-dir").arg(&programs);
@@ -47,13 +79,10 @@ pub(crate) fn build(
         build.env("CARGO_PROFILE_DEV_DEBUG", "false");
         build.env("CARGO_INCREMENTAL", "0");
     }
-    if release {
-        build.arg("--release");
-    }
     shell::run(&mut build)?;
     // Copied under another name first, so that an interrupted copy is not taken for a program.
     let copy = to.with_extension("copying");
-    std::fs::copy(programs.join(profile).join(name), &copy)
+    std::fs::copy(programs.join(profile.folder()).join(name), &copy)
         .and_then(|_| std::fs::rename(&copy, to))
         .with_context(|| format!("cannot write {}", to.display()))?;
     shell::run_quietly(git("remove").arg(&source))

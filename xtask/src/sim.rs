@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 
-use crate::revision;
+use crate::revision::{self, Profile};
 use crate::shell::{self, cargo, program, target};
 
 #[derive(Args)]
@@ -102,7 +102,7 @@ fn with_defects(defects: &[Defect], release: bool) -> anyhow::Result<PathBuf> {
     let simulation = shell::cache()?.join("sim-with-defects");
     let mark = simulation.with_extension("sources");
     if !(simulation.is_file() && std::fs::read_to_string(&mark).is_ok_and(|it| it == sources)) {
-        revision::build("HEAD", &patches, "sim", release, &simulation)?;
+        revision::build("HEAD", &patches, "sim", Profile::of(release), &simulation)?;
         std::fs::write(&mark, sources)
             .with_context(|| format!("cannot write {}", mark.display()))?;
     }

@@ -7,44 +7,21 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
+use crate::dist::{self, GLIBC};
 use crate::releases::{self, PROGRAMS};
-use crate::shell::{self, cache, cargo, program, root, say, target};
-use crate::tools::path_with;
-use crate::{setup, web};
+use crate::setup;
+use crate::shell::{self, cache, program, root, say, target};
 
-/// The oldest glibc for the programs. Many login nodes of Slurm have RHEL 8, which has this one.
-const GLIBC: &str = "2.28";
-
-const PACKAGES: &[&str] = &[
-    "build==1.6.1",
-    "auditwheel==6.8.2",
-    "cargo-zigbuild==0.24.1",
-    "ziglang==0.15.2",
-];
+const PACKAGES: &[&str] = &["build==1.6.1", "auditwheel==6.8.2"];
 
 pub(crate) fn build() -> anyhow::Result<()> {
     releases::check_tag()?;
-    web::build()?;
     let venv = cache()?.join("wheel");
     setup::venv(&venv, PACKAGES)?;
-    let folder = compile(&venv)?;
+    let folder = dist::build(&PROGRAMS)?;
     let tag = format!("manylinux_{}_{ARCH}", GLIBC.replace('.', "_"));
     pack(&venv, Path::new("none"), "any")?;
     audit(&venv, &pack(&venv, &folder, &tag)?, &tag)
-}
-
-/// Compiles the programs, and returns their folder. Zig can link for an older glibc than that of this machine:
-/// <https://github.com/rust-cross/cargo-zigbuild#specify-glibc-version>
-fn compile(venv: &Path) -> anyhow::Result<PathBuf> {
-    let triple = format!("{ARCH}-unknown-linux-gnu");
-    let mut build = cargo();
-    build
-        .args(["zigbuild", "--profile=dist", "--locked"])
-        .arg(format!("--target={triple}.{GLIBC}"))
-        .args(PROGRAMS.map(|name| format!("--bin={name}")))
-        .env("PATH", path_with(venv)?);
-    shell::run(&mut build)?;
-    Ok(root().join(target(&triple)).join("dist"))
 }
 
 /// Builds a wheel with this value of `MESON_PROGRAMS`, and returns its file. Fails if it gets another tag.
