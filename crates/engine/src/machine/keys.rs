@@ -218,6 +218,12 @@ pub(crate) fn read_newest_first(key: &[u8]) -> Option<(Timestamp, RunId)> {
     Some((Timestamp(!u64::from_be_bytes(*at)), run))
 }
 
+/// Returns whether the end of a key is a text, but not the id of a run. The API of release 0.4 stored runs with such ids.
+/// No request can name them, so all indexes leave them out.
+pub(crate) fn is_invalid_id(id: &[u8]) -> bool {
+    std::str::from_utf8(id).is_ok_and(|it| it.parse::<RunId>().is_err())
+}
+
 /// Returns the run of a key under [`ACTIVE`] or [`STUCK`].
 pub(crate) fn read_run(key: &[u8]) -> Option<RunId> {
     std::str::from_utf8(key.get(4..)?).ok()?.parse().ok()

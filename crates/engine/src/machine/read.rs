@@ -156,6 +156,7 @@ impl Reader {
         let all = self.view.scan_live(keys::STUCK, None, usize::MAX);
         all.map_err(read_error)?
             .into_iter()
+            .filter(|(key, _)| !keys::is_invalid_id(&key[keys::STUCK.len()..]))
             .map(|(key, value)| {
                 let run =
                     keys::read_run(&key).ok_or_else(|| codec("invalid key of a stuck run"))?;
@@ -285,17 +286,8 @@ impl Reader {
         after: Option<&(Timestamp, RunId)>,
         limit: usize,
     ) -> Result<Vec<(Timestamp, RunId)>, EngineError> {
-        let from = after.map(|(at, run)| [&keys::by_time(*at, run)[..], &[0]].concat());
-        let page = self
-            .view
-            .scan(keys::BY_TIME, from.as_deref(), limit)
-            .map_err(read_error)?;
-        page.iter()
-            .map(|(key, _)| {
-                keys::read_newest_first(&key[keys::BY_TIME.len()..])
-                    .ok_or_else(|| codec("invalid key in the list of runs"))
-            })
-            .collect()
+        let after = after.map(|(at, run)| keys::by_time(*at, run));
+        self.newest_first(keys::BY_TIME, after, limit, |at, run, _| (at, run))
     }
 
     /// Returns runs of a workflow after a position in the list, the newest first.
@@ -305,18 +297,54 @@ impl Reader {
         after: Option<&(Timestamp, RunId)>,
         limit: usize,
     ) -> Result<Vec<(Timestamp, RunId)>, EngineError> {
-        let prefix = keys::runs_of(workflow);
-        let from = after.map(|(at, run)| [&keys::run_of(workflow, *at, run)[..], &[0]].concat());
-        let page = self
-            .view
-            .scan(&prefix, from.as_deref(), limit)
-            .map_err(read_error)?;
-        page.iter()
-            .map(|(key, _)| {
-                keys::read_newest_first(&key[prefix.len()..])
-                    .ok_or_else(|| codec("invalid key in the list of a workflow's runs"))
-            })
+        let after = after.map(|(at, run)| keys::run_of(workflow, *at, run));
+        self.newest_first(&keys::runs_of(workflow), after, limit, |at, run, _| {
+            (at, run)
+        })
+    }
+
+    /// Returns a page of an index of runs by time, after a key. `item` gets the time, the run and the value of each key.
+    fn newest_first<T>(
+        &self,
+        index: &[u8],
+        after: Option<Vec<u8>>,
+        limit: usize,
+        item: fn(Timestamp, RunId, &[u8]) -> T,
+    ) -> Result<Vec<T>, EngineError> {
+        let from = after.map(|key| [&key[..], &[0]].concat());
+        let read = |(key, value): (Bytes, Bytes)| {
+            let key = &key[index.len()..];
+            match keys::read_newest_first(key) {
+                Some((at, run)) => Ok(Some(item(at, run, &value))),
+                None if key.get(size_of::<u64>()..).is_some_and(keys::is_invalid_id) => Ok(None),
+                None => Err(codec("invalid key in a list of runs")),
+            }
+        };
+        let all = self.view.iter(index, from.as_deref());
+        all.filter_map(|it| it.map_err(read_error).and_then(read).transpose())
+            .take(limit)
             .collect()
+    }
+
+    /// Returns up to `limit` runs that have not ended, in no particular order.
+    pub(crate) fn active_ids(&self, limit: usize) -> Result<Vec<RunId>, EngineError> {
+        let (mut runs, mut from) = (Vec::new(), None::<Vec<u8>>);
+        loop {
+            let wanted = limit - runs.len();
+            let page = self.view.scan_live(keys::ACTIVE, from.as_deref(), wanted);
+            let page = page.map_err(read_error)?;
+            for (key, _) in &page {
+                match keys::read_run(key) {
+                    Some(run) => runs.push(run),
+                    None if keys::is_invalid_id(&key[keys::ACTIVE.len()..]) => {}
+                    None => return Err(codec("invalid key of an active run")),
+                }
+            }
+            if page.len() < wanted || runs.len() == limit {
+                return Ok(runs);
+            }
+            from = page.last().map(|(key, _)| [&key[..], &[0]].concat());
+        }
     }
 
     /// Returns all runs that have not ended, in no particular order. `None`: there are more than
@@ -325,16 +353,12 @@ impl Reader {
         &self,
         limit: usize,
     ) -> Result<Option<Vec<(Timestamp, RunId)>>, EngineError> {
-        let page = self.view.scan_live(keys::ACTIVE, None, limit + 1);
-        let page = page.map_err(read_error)?;
-        if page.len() > limit {
+        let runs = self.active_ids(limit + 1)?;
+        if runs.len() > limit {
             return Ok(None);
         }
-        let run = |key: &[u8]| {
-            let run = keys::read_run(key)?;
-            Some((self.existing_header(&run).ok()?.created_at, run))
-        };
-        Ok(page.iter().map(|(key, _)| run(key)).collect())
+        let dated = |run: RunId| Some((self.existing_header(&run).ok()?.created_at, run));
+        Ok(runs.into_iter().map(dated).collect())
     }
 
     /// Returns whether the index of each workflow is complete. It lacks runs that were created before
@@ -442,22 +466,12 @@ impl Reader {
         after: Option<&(Timestamp, RunId)>,
         limit: usize,
     ) -> Result<Vec<EndedRun>, EngineError> {
-        let from = after.map(|(at, run)| [&keys::ended(*at, run)[..], &[0]].concat());
-        let page = self
-            .view
-            .scan(keys::ENDED, from.as_deref(), limit)
-            .map_err(read_error)?;
-        page.iter()
-            .map(|(key, value)| {
-                let (ended_at, run) = keys::read_newest_first(&key[keys::ENDED.len()..])
-                    .ok_or_else(|| codec("invalid key in the list of ended runs"))?;
-                Ok(EndedRun {
-                    run,
-                    ended_at,
-                    retention: read_retention(value),
-                })
-            })
-            .collect()
+        let after = after.map(|(at, run)| keys::ended(*at, run));
+        self.newest_first(keys::ENDED, after, limit, |ended_at, run, value| EndedRun {
+            run,
+            ended_at,
+            retention: read_retention(value),
+        })
     }
 
     /// Returns deleted runs with remaining keys.

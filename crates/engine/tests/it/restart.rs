@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meson_engine::EngineOptions;
+use meson_engine::{Coverage, EngineOptions};
 
 use crate::flows::{for_each, noop, sequence, task, workflow};
 use crate::scripted::{Cluster, Factory, Failing, Fate};
-use crate::world::{World, until};
+use crate::world::{World, request, until};
 
 #[actix::test]
 async fn runs_survive_restarts_without_a_second_launch() {
@@ -99,5 +99,52 @@ async fn failed_start_of_a_broker_is_repeated() {
     let world = World::open_with(dir.path(), &cluster, 2, brokers).await;
     let run = world.submit_flow("w-1", task("a")).await;
     assert_eq!(world.ended(&run).await.state, "succeeded");
+    world.close().await;
+}
+
+#[actix::test]
+async fn stored_runs_with_invalid_ids_break_no_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::willing();
+    let mut world = World::open_with(dir.path(), &cluster, 1, |_| {}).await;
+    let first = world.submit_flow("w-1", noop("a")).await;
+    // The API of release 0.4 passed such ids on. The paused runs stay active.
+    for (id, is_paused) in [("", true), ("a.b", false), ("a/b", true), ("w-2", true)] {
+        let mut request = request("w-0", &workflow("w", noop("a")));
+        request.id = Some(serde_json::from_value(id.into()).unwrap());
+        request
+            .pause_before
+            .extend(is_paused.then(|| "a".to_owned()));
+        let run = world.engine.submit(request).await.unwrap().id;
+        if !is_paused {
+            world.ended(&run).await;
+        }
+    }
+    world.ended(&first).await;
+    for _ in 0..2 {
+        for (workflow, state, expected) in [
+            (None, None, &["w-1", "w-2"][..]),
+            (Some("w"), None, &["w-1", "w-2"]),
+            (None, Some("running,paused"), &["w-2"]),
+            (None, Some("succeeded"), &["w-1"]),
+        ] {
+            let (mut listed, mut after) = (Vec::new(), None::<String>);
+            loop {
+                let page = world
+                    .engine
+                    .runs(after.as_deref(), 1, workflow, state, Coverage::Whole);
+                let page = page.await.unwrap();
+                listed.extend(page.items.iter().map(|it| it.id.to_string()));
+                after = page.next;
+                if after.is_none() {
+                    break;
+                }
+            }
+            listed.sort();
+            assert_eq!(listed, expected, "{workflow:?}, {state:?}");
+        }
+        world.close().await;
+        world = World::open_with(dir.path(), &cluster, 1, |_| {}).await;
+    }
     world.close().await;
 }
