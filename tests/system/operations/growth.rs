@@ -52,6 +52,19 @@ impl Stages {
     }
 }
 
+/// Starts the nodes 1, 3 and 5, one in each region. `eu` and `us` have a group of their own.
+pub(super) fn start_small_regions() -> Site {
+    let mut site = Site::prepare("three-regions.toml");
+    let mut stages = Stages::of(&site);
+    stages.head = stages.head.replace("join = true\n", "");
+    let [eu, us] =
+        ["eu", "us"].map(|it| format!("home = '{it}'\nreplication = 'regional'\nshards = 1"));
+    stages.write(&site, &[1, 3, 5], &[FIRST, &eu, &us]);
+    [1, 3, 5].into_iter().for_each(|node| site.start_node(node));
+    [1, 3, 5].into_iter().for_each(|node| site.wait_ready(node));
+    site
+}
+
 fn replicas(site: &Site) -> Vec<Vec<u64>> {
     let shards = site.json("cluster status")["shards"].take();
     let shards = shards.as_array().unwrap().iter();
@@ -223,7 +236,7 @@ fn retire_eu(site: &mut Site, apply: &str, cancel: &str) -> String {
         let file = site.read("cluster.toml");
         let (rest, _) = file.split_once("\n[[pool]]").unwrap();
         site.write("bad.toml", &format!("{rest}\n[[pool]]\n{pool}"));
-        site.refuses("mesonctl cluster apply bad.toml", reason);
+        site.refuses("mesonctl cluster apply bad.toml --close-pools", reason);
     }
     let plan = site.json("cluster apply cluster.toml --dry-run");
     assert_eq!(plan["must_move"], serde_json::json!(["held"]));
@@ -283,6 +296,57 @@ fn each_time_has_one_run(runs: &Value) {
         "{times:?}"
     );
     assert!(runs.iter().any(|it| it["shard"] == 2) && runs.iter().any(|it| it["shard"] != 2));
+}
+
+#[test]
+fn omitted_pool_stays_open_while_it_is_needed() {
+    let site = start_small_regions();
+    let file = site.read("cluster.toml");
+    let (old, _) = file.split_once("[[pool]]\nname = \"us\"").unwrap();
+    site.write("old.toml", old);
+    let apply = "mesonctl cluster apply old.toml";
+    let pools = || {
+        let pools = site.json("cluster shape")["places"]["pools"].take();
+        Vec::from_iter(
+            pools
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it["name"].clone()),
+        )
+    };
+    let gate = site.path().join("gate").display().to_string();
+    site.write(
+        "fit.star",
+        &format!(
+            "a = command(run = 'touch {gate}.seen; until [ -e {gate} ]; do sleep 0.2; done')\nb = command(run = 'true')\n\
+             workflow(name = 'fit', region = 'us', flow = sequence(a, b))"
+        ),
+    );
+    // This workflow can do without `asia`.
+    site.write(
+        "free.star",
+        "a = command(run = 'true', region = ['asia', 'eu'])\nworkflow(name = 'free', flow = a)",
+    );
+    site.run("mesonctl deploy free.star");
+    let run = site.submit("fit.star");
+    site.until("ls gate.seen", "");
+    let printed = site.run(&format!("{apply} --no-wait"));
+    assert_eq!(pools(), ["default", "us"]);
+    assert!(
+        printed.contains(&run) && printed.contains("--close-pools"),
+        "{printed}"
+    );
+    site.prints(apply, "pools that the file leaves out stay open");
+    site.run(&format!("touch gate; mesonctl status {run} --watch"));
+    assert_eq!(site.json(&format!("status {run}"))["state"], "succeeded");
+    site.prints(&format!("{apply} --dry-run"), "close pool us in us");
+
+    site.run("mesonctl deploy fit.star");
+    site.prints(apply, "by workflow fit");
+    site.succeeds("fit");
+    site.prints(&format!("{apply} --close-pools"), "must move: fit");
+    assert_eq!(pools(), ["default"]);
 }
 
 #[test]

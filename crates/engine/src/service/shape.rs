@@ -5,22 +5,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meson_consensus::{Members, NodeId};
+use meson_core::definition::Definition;
+use meson_core::ids::RunId;
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterShape, Group, ReshapeOptions, ShapePlan, ShapePool, ShapeView};
 
 use super::Engine;
-use crate::cluster::shape::must_move;
+use super::lists::Coverage;
+use crate::cluster::shape::{must_move, needs_pool};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::topology::Topology;
 use crate::jobs::reshape::requests::{CancelReshape, ReadShape, Reshape, to_shape};
-use crate::routing::ShardCall;
+use crate::routing::{Leader, ShardCall, shard_call};
 
 const POLL: Duration = Duration::from_millis(200);
 const ASK_WITHIN: Duration = Duration::from_secs(3);
 /// Workflows that are read at a time.
 const PAGE: usize = 100;
+/// The most runs, and the most workflows, that the warning about a pool names.
+const NAMED_USERS: usize = 3;
 
 impl Engine {
     /// Returns the nodes and groups of the cluster, and the progress of a change.
@@ -79,55 +84,116 @@ impl Engine {
         keeps_places: bool,
     ) -> Result<ShapePlan, EngineError> {
         if shape.places.is_some() {
-            self.node.require(ClusterVersion::SHAPED_POOLS).await?;
+            // A leader with release 0.5 would close each pool that the shape leaves out.
+            let needs = ClusterVersion::SHAPED_POOLS.max(self.node.options().newest_version);
+            self.node.require(needs).await?;
         }
-        let ReshapeOptions { dry_run, unconfine } = options;
+        let ReshapeOptions {
+            dry_run,
+            unconfine,
+            close_pools,
+        } = options;
         let (key, regions) = (
             ShardKey::cluster(),
             BTreeSet::from_iter(shape.members.iter().map(|it| it.region.as_str())),
         );
-        let call = |dry_run| Reshape {
+        let call = |dry_run, may_close: &[ShapePool]| Reshape {
             shape: shape.clone(),
             dry_run,
             unconfine,
             keeps_places,
+            may_close: (!close_pools).then(|| may_close.to_vec()),
         };
         // The planner is quick, and the comparison of stores is not.
-        let mut plan = self.node.call(&key, call(true)).await?;
+        let mut plan = self.node.call(&key, call(true, &[])).await?;
         let is_changing = self.is_changing_shape();
-        let warnings = match &plan.places {
+        let mut warnings = match &plan.places {
             _ if is_changing => Vec::new(),
             Some(open) => self.check_closing(open, &regions, unconfine).await?,
             None if regions.is_empty() => Vec::new(),
             None => self.check_retirement(&regions, unconfine).await?,
         };
+        let mut unused = Vec::new();
+        if let (Some(open), Some(stated), false) = (&plan.places, &shape.places, close_pools) {
+            let (omitted, mut others) = (open.pools_omitted_by(stated), open.pools.clone());
+            others.retain(|it| !omitted.contains(it));
+            for pool in omitted {
+                let reason = match is_changing {
+                    true => Some("a change is in progress".to_owned()),
+                    false => Box::pin(self.reason_to_keep(&pool, &others)).await?,
+                };
+                match reason {
+                    Some(reason) => warnings.push(format!(
+                        "the file leaves out {pool}, but it stays open, because {reason}; \
+                         to close it anyway, add `--close-pools` to `mesonctl cluster apply`"
+                    )),
+                    None => unused.push(pool),
+                }
+            }
+        }
+        if !unused.is_empty() {
+            plan = self.node.call(&key, call(true, &unused)).await?;
+        }
         let stranded = match &plan.places {
             Some(open) => Box::pin(self.stranded_workflows(&open.pools)).await?,
             None => Vec::new(),
         };
         if !dry_run {
-            plan = self.node.call(&key, call(false)).await?;
+            plan = self.node.call(&key, call(false, &unused)).await?;
         }
         plan.warnings.extend(warnings);
         plan.must_move = stranded;
         Ok(plan)
     }
 
+    /// Names some active runs and deployments that need a pool, although the `others` are open. `None`: there are none.
+    async fn reason_to_keep(
+        &self,
+        pool: &ShapePool,
+        others: &[ShapePool],
+    ) -> Result<Option<String>, EngineError> {
+        let workflows = self
+            .find_workflows(|it| needs_pool(it, pool, others))
+            .await?;
+        let call = FindRunsThatNeed {
+            pool: pool.clone(),
+            others: others.to_vec(),
+        };
+        let (runs, _) = self.call_all_shards(&call, Coverage::Whole).await?;
+        let workflows = workflows
+            .iter()
+            .take(NAMED_USERS)
+            .map(|it| format!("workflow {it}"));
+        let runs = runs
+            .iter()
+            .flatten()
+            .take(NAMED_USERS)
+            .map(|it| format!("run {it}"));
+        let users = Vec::from_iter(runs.chain(workflows));
+        Ok((!users.is_empty())
+            .then(|| format!("it is needed, for example by {}", users.join(", "))))
+    }
+
     /// Returns the registered workflows that must move if only these pools are open. Reads none if no pool is closed.
     async fn stranded_workflows(&self, open: &[ShapePool]) -> Result<Vec<String>, EngineError> {
         let known = self.node.topology().places.with(&self.node.configured());
-        let mut names = Vec::new();
         if known.closed.pools.is_empty() && known.open.pools.iter().all(|it| open.contains(it)) {
-            return Ok(names);
+            return Ok(Vec::new());
         }
-        let mut after: Option<String> = None;
+        self.find_workflows(|it| must_move(it, open)).await
+    }
+
+    /// Returns the names of the registered workflows whose present version passes a test.
+    async fn find_workflows(
+        &self,
+        test: impl Fn(&Definition) -> bool,
+    ) -> Result<Vec<String>, EngineError> {
+        let (mut names, mut after) = (Vec::new(), None::<String>);
         loop {
             let page = self.workflows(after.as_deref(), PAGE).await?;
             for workflow in page.items {
                 match self.version(&workflow.name, None).await {
-                    Ok(version) if must_move(&version.definition, open) => {
-                        names.push(workflow.name)
-                    }
+                    Ok(version) if test(&version.definition) => names.push(workflow.name),
                     Err(error) if error.code() != "workflow_not_found" => return Err(error),
                     _ => {}
                 }
@@ -199,5 +265,34 @@ impl Engine {
                 remedy: "see `mesonctl cluster status`".to_owned(),
             });
         }
+    }
+}
+
+shard_call! {
+    /// Returns some active runs that need a pool, although the `others` are open.
+    struct FindRunsThatNeed {
+        pool: ShapePool,
+        others: Vec<ShapePool>,
+    } -> Vec<RunId>;
+}
+
+impl ShardCall for FindRunsThatNeed {
+    const ACTION: &'static str = "find the runs that need a pool";
+
+    async fn serve(self, leader: Leader) -> Result<Vec<RunId>, EngineError> {
+        let (reader, mut found) = (leader.read().await?, Vec::new());
+        for run in reader.active_ids(usize::MAX)? {
+            // A run that cannot be read may need each pool.
+            let may_need = match reader.plan_of(&run, leader.node.definitions()) {
+                Ok(plan) => needs_pool(plan.definition(), &self.pool, &self.others),
+                Err(error) => error.code() != "run_not_found",
+            };
+            found.extend(may_need.then_some(run));
+            if found.len() == NAMED_USERS {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(found)
     }
 }

@@ -37,6 +37,17 @@ pub struct ShapePlaces {
     pub stores: Vec<String>,
 }
 
+impl ShapePlaces {
+    /// Returns the pools whose names a request leaves out. A request without pools leaves out none.
+    #[must_use]
+    pub fn pools_omitted_by(&self, stated: &Self) -> Vec<ShapePool> {
+        let is_stated = |name: &str| stated.pools.iter().any(|it| it.name == name);
+        let mut omitted = self.pools.clone();
+        omitted.retain(|it| !stated.pools.is_empty() && !is_stated(&it.name));
+        omitted
+    }
+}
+
 /// A pool, with the keys of `[[pool]]` that belong to the shape.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShapePool {
@@ -75,6 +86,9 @@ pub struct ReshapeOptions {
     /// Let replicas with confined runs leave their regions, and retire a region whose store has confined files.
     #[serde(default)]
     pub unconfine: bool,
+    /// Close the pools that the shape leaves out, even if active runs or deployments need them.
+    #[serde(default)]
+    pub close_pools: bool,
 }
 
 /// A node, with the keys of `[[cluster.member]]`.

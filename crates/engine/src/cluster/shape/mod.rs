@@ -32,7 +32,7 @@ pub(crate) use self::check::lacking;
 pub use self::check::{check_groups, check_members};
 pub use self::losses::losses;
 pub(crate) use self::moves::{Move, moves};
-pub(crate) use self::places::{PlacePlanner, must_move, targets};
+pub(crate) use self::places::{PlacePlanner, must_move, needs_pool, targets};
 pub(crate) use self::replicas::is_eligible;
 pub(crate) use self::residency::outsider;
 use crate::foundation::layout::{Group, Layout, ShardKey};

@@ -23,6 +23,8 @@ pub(crate) struct PlacePlanner {
     pub(crate) staying: BTreeSet<String>,
     /// The regions of the members that leave.
     pub(crate) leaving: BTreeSet<String>,
+    /// The pools that close if the shape leaves them out. `None`: all.
+    pub(crate) may_close: Option<Vec<ShapePool>>,
 }
 
 impl fmt::Display for PlaceMove {
@@ -80,7 +82,10 @@ impl PlacePlanner {
             return Ok((change, warnings));
         }
         if closing != ShapePlaces::default() {
-            self.check_nodes(&wanted.open)?;
+            let mut needed = wanted.open.clone();
+            let kept = needed.pools_omitted_by(stated);
+            needed.pools.retain(|it| !kept.contains(it));
+            self.check_nodes(&needed)?;
         }
         let mut warnings = Vec::new();
         for name in names(&lost) {
@@ -113,7 +118,10 @@ impl PlacePlanner {
         let returning = within(configured, &(&before.retired & &self.staying));
         let mut open = joined(&before.open, &returning);
         if !stated.pools.is_empty() {
-            open.pools.clone_from(&stated.pools);
+            // No step can use a pool that has left all configurations.
+            let mut kept = before.open.pools_omitted_by(stated);
+            kept.retain(|it| configured.pools.contains(it) && !self.may_close(it));
+            open.pools = [stated.pools.clone(), kept].concat();
         }
         if !stated.stores.is_empty() {
             open.stores.clone_from(&stated.stores);
@@ -128,6 +136,10 @@ impl PlacePlanner {
             retired,
             digest: before.digest.clone(),
         }
+    }
+
+    fn may_close(&self, pool: &ShapePool) -> bool {
+        self.may_close.as_ref().is_none_or(|it| it.contains(pool))
     }
 
     fn check_nodes(&self, needed: &ShapePlaces) -> Result<(), ShapeError> {
@@ -212,19 +224,50 @@ pub(crate) fn targets(open: &ShapePlaces) -> Vec<String> {
     stores
 }
 
-/// Returns whether a step of a workflow, or of one that it calls, can use none of these pools.
-pub(crate) fn must_move(definition: &Definition, open: &[ShapePool]) -> bool {
-    let lacks = |regions: &[String]| {
-        regions.iter().any(|it| !it.is_empty())
-            && open.iter().any(|it| !it.region.is_empty())
-            && !open.iter().any(|it| regions.contains(&it.region))
-    };
+/// The pools that a step asks for.
+#[derive(Clone, Copy)]
+enum Wish<'a> {
+    Pool(&'a str),
+    Regions(&'a [String]),
+}
+
+impl Wish<'_> {
+    fn includes(self, pool: &ShapePool) -> bool {
+        match self {
+            Self::Pool(name) => pool.name == name,
+            Self::Regions(regions) => regions.contains(&pool.region),
+        }
+    }
+
+    fn includes_any(self, pools: &[ShapePool]) -> bool {
+        pools.iter().any(|it| self.includes(it))
+    }
+}
+
+/// Returns whether `test` holds for a step of a workflow, or of one that it calls. Leaves out the steps that accept any pool.
+fn any_wish(definition: &Definition, test: &dyn Fn(Wish<'_>) -> bool) -> bool {
+    let home = std::slice::from_ref(&definition.region);
     definition.steps().any(|(_, step)| match &step.kind {
-        StepKind::Workflow { definition, .. } => must_move(definition, open),
+        StepKind::Workflow { definition, .. } => any_wish(definition, test),
         kind if !kind.has_task() => false,
-        _ if !step.pool.is_empty() => !open.iter().any(|it| it.name == step.pool),
-        _ if step.regions.is_empty() => lacks(std::slice::from_ref(&definition.region)),
-        _ => lacks(&step.regions),
+        _ if !step.pool.is_empty() => test(Wish::Pool(&step.pool)),
+        _ if !step.regions.is_empty() => test(Wish::Regions(&step.regions)),
+        _ => !definition.region.is_empty() && test(Wish::Regions(home)),
+    })
+}
+
+/// Returns whether a step of a workflow can use none of these pools.
+pub(crate) fn must_move(definition: &Definition, open: &[ShapePool]) -> bool {
+    let has_regions = open.iter().any(|it| !it.region.is_empty());
+    any_wish(definition, &|wish| {
+        (has_regions || matches!(wish, Wish::Pool(_))) && !wish.includes_any(open)
+    })
+}
+
+/// Returns whether a step of a workflow asks for this pool, and for none of the `others`.
+pub(crate) fn needs_pool(definition: &Definition, pool: &ShapePool, others: &[ShapePool]) -> bool {
+    any_wish(definition, &|wish| {
+        wish.includes(pool) && !wish.includes_any(others)
     })
 }
 
@@ -260,6 +303,7 @@ mod tests {
             file: file(configured, "first"),
             staying: regions(staying),
             leaving: regions(leaving),
+            may_close: None,
         }
     }
 
@@ -326,6 +370,24 @@ mod tests {
         let plan = |pools: &[&str]| planner.plan(&Places::default(), &places(pools, &[]));
         assert!(plan(&["eu"]).unwrap().1[0].contains("leaves out pool us"));
         assert!(plan(&["eu", "usa"]).is_err());
+    }
+
+    #[test]
+    fn needed_pool_closes_only_with_its_region() {
+        let open = |configured, staying: &[&str], leaving: &[&str]| {
+            let mut planner = planner(configured, staying, leaving);
+            planner.may_close = Some(Vec::new());
+            let present = Places::default().with(&file(both(), "first"));
+            let planned = planner.plan(&present, &places(&["eu"], &["eu"]));
+            planned.unwrap().0.wanted.open
+        };
+        let only_eu = places(&["eu"], &["eu"]);
+        assert_eq!(
+            open(both(), &["eu", "us"], &[]),
+            places(&["eu", "us"], &["eu"])
+        );
+        assert_eq!(open(both(), &["eu"], &["us"]), only_eu);
+        assert_eq!(open(only_eu.clone(), &["eu", "us"], &[]), only_eu);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use meson_consensus::{Member, Members, NodeId};
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan};
+use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapePool};
 use meson_protocol::survival::weaknesses;
 
 use super::{Committed, members};
@@ -58,7 +58,12 @@ pub(crate) fn to_shape(members: Members) -> Vec<ShapeMember> {
     members.into_iter().map(listed).collect()
 }
 
-fn place_planner(node: &Node, present: &Members, change: &Change) -> PlacePlanner {
+fn place_planner(
+    node: &Node,
+    present: &Members,
+    change: &Change,
+    may_close: Option<Vec<ShapePool>>,
+) -> PlacePlanner {
     let configured = |id: &NodeId| Some((*id, *node.reported_state(*id)?.places?));
     // A coordinator that was founded alone has its region only in its configuration.
     let region = |id: &NodeId| match present.get(id)? {
@@ -74,6 +79,7 @@ fn place_planner(node: &Node, present: &Members, change: &Change) -> PlacePlanne
             .map(|it| it.region.clone())
             .collect(),
         leaving: change.leaving.iter().filter_map(region).collect(),
+        may_close,
     }
 }
 
@@ -86,6 +92,9 @@ shard_call! {
         /// Whether the pools and stores stay as they are, even if the last member of their region leaves.
         #[serde(default)]
         pub(crate) keeps_places: bool,
+        /// See [`PlacePlanner::may_close`].
+        #[serde(default)]
+        pub(crate) may_close: Option<Vec<ShapePool>>,
     } -> ShapePlan;
 }
 
@@ -144,7 +153,7 @@ impl ShardCall for Reshape {
         let (mut notes, mut recorded) = (Vec::new(), topology.places.clone());
         let has_places = !self.keeps_places && !node.options().is_drill;
         if has_places && allows(&leader.shard, ClusterVersion::SHAPED_POOLS).await {
-            let planner = place_planner(node, &present.members(), &change);
+            let planner = place_planner(node, &present.members(), &change, self.may_close);
             let (mut places, more) =
                 planner.plan(topology.present_places(), &stated.unwrap_or_default())?;
             notes.extend(more);

@@ -40,6 +40,9 @@ pub(crate) enum ClusterCommand {
         /// Let replicas with confined runs leave their regions, and retire a region whose store has confined files.
         #[arg(long)]
         unconfine: bool,
+        /// Close the pools that the file leaves out, even if active runs or deployments need them.
+        #[arg(long)]
+        close_pools: bool,
         /// Return when the change has begun.
         #[arg(long, conflicts_with = "dry_run")]
         no_wait: bool,
@@ -124,16 +127,15 @@ pub(crate) async fn run(
             file,
             dry_run,
             unconfine,
+            close_pools,
             no_wait,
         } => {
-            return shape::apply(
-                client,
-                &file,
-                ReshapeOptions { dry_run, unconfine },
-                !no_wait,
-                json,
-            )
-            .await;
+            let options = ReshapeOptions {
+                dry_run,
+                unconfine,
+                close_pools,
+            };
+            return shape::apply(client, &file, options, !no_wait, json).await;
         }
         ClusterCommand::Cancel => {
             let _: Value = client.delete("/v1/cluster/shape/change").await?;

@@ -192,7 +192,7 @@ pub(crate) fn step(change: &ShapeProgress) -> String {
 pub(crate) async fn apply(
     client: &Client,
     file: &Path,
-    ReshapeOptions { dry_run, unconfine }: ReshapeOptions,
+    options: ReshapeOptions,
     waits: bool,
     json: bool,
 ) -> Result<(), Failure> {
@@ -205,12 +205,21 @@ pub(crate) async fn apply(
         eprintln!("note: the cluster version is below 5, so pools and stores stay as they are");
         shape.places = None;
     }
-    let plan: ShapePlan = client
-        .put_json(
-            &format!("{PATH}?dry_run={dry_run}&unconfine={unconfine}"),
-            &shape,
-        )
-        .await?;
+    let mut path = format!(
+        "{PATH}?dry_run={}&unconfine={}",
+        options.dry_run, options.unconfine
+    );
+    // Release 0.5 refuses this key.
+    if options.close_pools {
+        path.push_str("&close_pools=true");
+    }
+    let plan: ShapePlan = client.put_json(&path, &shape).await?;
+    let kept = (shape.places.as_ref().zip(plan.places.as_ref()))
+        .map(|(stated, open)| open.pools_omitted_by(stated));
+    let rest = match kept.unwrap_or_default()[..] {
+        [] => "",
+        _ => ", but pools that the file leaves out stay open",
+    };
     if shape.members.is_empty() {
         eprintln!("note: the file has no [[cluster.member]], so the nodes stay as they are");
     }
@@ -236,10 +245,10 @@ pub(crate) async fn apply(
         }
     }
     show::print(json, &plan, |plan| match plan.change {
-        None if plan.moves.is_empty() => "the cluster has this shape already".to_owned(),
+        None if plan.moves.is_empty() => format!("the cluster has this shape already{rest}"),
         None => format!("{}\nnothing was changed", plan.moves.join("\n")),
         Some(_) if waits => {
-            "the cluster has the new shape; if nodes have left it, stop them".to_owned()
+            format!("the cluster has the new shape{rest}; if nodes have left it, stop them")
         }
         Some(_) => "the change has begun; `mesonctl cluster status` shows its progress".to_owned(),
     })
