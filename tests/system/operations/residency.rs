@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::{Value, json};
+
+use super::growth::start_small_regions;
 use super::site::Site;
 
 const KINDS: [&str; 11] = [
@@ -238,4 +241,73 @@ fn confined_data_stays_in_its_regions() {
     // Without a residency, each kind has left `us`.
     let elsewhere = site.run("python3 search.py data/[12567] store-asia");
     assert_eq!(kinds(&elsewhere, "MARKFREE"), KINDS.into());
+}
+
+#[test]
+fn other_runs_cannot_take_confined_code_elsewhere() {
+    let site = start_small_regions();
+    let api = format!("{}/v1", site.urls[&1]);
+    let definition = |step: &str, workflow: &str| -> Value {
+        let text = format!(
+            "a = command(run = 'true', {step})\nworkflow(name = 'open', flow = a, {workflow})"
+        );
+        site.write("open.star", &text);
+        let run = site.succeeds("open.star");
+        serde_json::from_str(&site.run(&format!("curl -sf {api}/runs/{run}/definition"))).unwrap()
+    };
+    let others = [
+        definition("", "region = 'us'"),
+        definition("", "region = 'us', residency = 'us'"),
+        definition("", "region = 'us', replication = 'global'"),
+        // The shards of this run have the code already.
+        definition("region = 'us'", "region = 'eu'"),
+    ];
+    site.write("search.py", SEARCH);
+    site.write("bundled", "MARKFLOW-bundle");
+    site.write(
+        "w.star",
+        "a = command(run = 'cat bundled', files = ['bundled'])\nworkflow(name = 'w', flow = a, residency = 'eu')",
+    );
+    let confined = site.json(&format!("status {}", site.succeeds("w.star")));
+    let bundle = confined["bundle"].as_str().unwrap();
+    let send = |request: &str, definition: &Value| -> Value {
+        let body = json!({"definition": definition, "bundle": bundle});
+        site.write("body", &body.to_string());
+        let curl = format!("curl -s -H 'content-type: application/json' -d @body {request}");
+        serde_json::from_str(&site.run(&curl)).unwrap()
+    };
+    let (submit, deploy) = (
+        format!("{api}/runs"),
+        format!("-X PUT {api}/workflows/open"),
+    );
+    let search = "python3 search.py data/[35] store store-us store-asia agent-[12] cache-[12]";
+    // The second round has lost the upload.
+    for round in [
+        ":",
+        &format!(
+            "rm $(find store-eu -type f | grep {})",
+            &bundle[bundle.len() - 40..]
+        ),
+    ] {
+        site.run(round);
+        let runs = others.iter().map(|it| send(&submit, it));
+        for answer in runs.chain([send(&deploy, &others[0])]) {
+            assert!(
+                answer.to_string().contains("upload them again"),
+                "{round}: {answer}"
+            );
+        }
+        assert_eq!(site.run(search), "");
+    }
+
+    // This upload names no region, like one of release 0.4. So it goes to the confined group.
+    site.run(&format!(
+        "curl -sf {api}/bundles/{bundle} > packed; curl -sf -X PUT --data-binary @packed {api}/bundles/{bundle}"
+    ));
+    for other in others.iter().rev() {
+        let answer = send(&submit, other);
+        let run = answer["id"].as_str().unwrap_or_else(|| panic!("{answer}"));
+        site.run(&format!("mesonctl status {run} --watch"));
+    }
+    site.prints(search, "MARKFLOW-bundle");
 }

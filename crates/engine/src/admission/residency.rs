@@ -130,6 +130,29 @@ fn step_problem(node: &Cluster, definition: &Definition, run: &RunId) -> Option<
     })
 }
 
+/// Returns the regions of the pools that the steps of a run can use. `None`: they are not known.
+pub(super) fn of_pools(node: &Cluster, definition: &Definition, run: &RunId) -> Option<Residency> {
+    let mut found = Vec::new();
+    for (_, step) in definition.steps() {
+        match &step.kind {
+            _ if step.options.dynamic => return None,
+            StepKind::Workflow { definition, .. } => {
+                found.extend(of_pools(node, definition, run)?.iter().cloned());
+            }
+            kind if kind.has_task() => {
+                let regions = match step.regions.is_empty() && !definition.region.is_empty() {
+                    true => std::slice::from_ref(&definition.region),
+                    false => &step.regions,
+                };
+                let route = node.route(run, &step.pool, regions);
+                found.extend(route.pools().iter().map(|it| it.region.clone()));
+            }
+            _ => {}
+        }
+    }
+    (!found.iter().any(String::is_empty)).then(|| Residency::from_iter(found))
+}
+
 /// Fails if the cluster cannot keep a run with this id in the residency of its definition.
 pub(crate) fn check(
     node: &Cluster,

@@ -14,6 +14,7 @@ use meson_core::version::ClusterVersion;
 
 use super::residency::{self, rejected};
 use super::{Submission, accept};
+use crate::catalog::bundles::Claim;
 use crate::catalog::copies::{Copier, files_in, files_in_json};
 use crate::catalog::{bundles, profiles, secrets, signals};
 use crate::cluster::Cluster;
@@ -109,13 +110,14 @@ impl NewRun {
         header.due_at = header.version.and(deadline(header, &definition.automation));
         residency::admit(node, definition, &header.id).await?;
         if let Some(bundle) = &header.bundle {
-            Box::pin(bundles::keep(
-                node,
-                bundle,
-                Some(&header.id),
-                &definition.residency,
-            ))
-            .await?;
+            let claim = match header.parent.is_some() || header.version.is_some() {
+                true => Claim::Inherited,
+                false => Claim::Named {
+                    pools: residency::of_pools(node, definition, &header.id).unwrap_or_default(),
+                },
+            };
+            let (run, regions) = (Some(&header.id), &definition.residency);
+            Box::pin(bundles::keep(node, bundle, run, regions, &claim)).await?;
         }
         if let (Some(copier), None) = (Copier::of(node, definition, header), &header.parent) {
             let mut files = files_in(&header.params);

@@ -11,6 +11,9 @@
 //!
 //! An upload only guesses the group. A confined one goes to the store of its region, because no group may be confined yet.
 //! [`keep`] then copies the bundle to its group. A digest names the content, so a reader can use any copy.
+//!
+//! A confined group also has bundles that are not confined. The upload of such a bundle leaves a [`receipt`] in that group.
+//! Without one, [`keep`] treats a bundle there as confined. So the loss of a receipt or of an upload never releases code.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -79,16 +82,32 @@ pub(crate) async fn put(
             found,
         });
     }
-    let mut shard = shard_for(node, 0, digest)?;
+    let mut group = 0;
     if let Some(run) = run
         && node.has_seen_version(ClusterVersion::REGIONAL_DATA).await
     {
-        let near = shard_for(node, group_of(node, run, false), digest)?;
+        let near = group_of(node, run, false);
         // A client of release 0.4 does not state that its run is global, and can do without that region.
-        if !node.leaders().is_lost(&near) {
-            shard = near;
+        if !node.leaders().is_lost(&shard_for(node, near, digest)?) {
+            group = near;
         }
     }
+    add(node, group, digest, bytes).await?;
+    if node.topology().confined.groups.contains_key(&group) {
+        let receipt = receipt(node, digest);
+        Box::pin(add(node, group, &digest_of(&receipt), receipt)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the record that a bundle was uploaded without a residency. Callers cannot compute it. It is stored as a small
+/// bundle, which the retention deletes when no upload or run has asked for it.
+fn receipt(node: &Cluster, digest: &str) -> Bytes {
+    Bytes::copy_from_slice(&node.secret().derive(&format!("not confined {digest}")))
+}
+
+async fn add(node: &Node, group: usize, digest: &str, bytes: Bytes) -> Result<(), EngineError> {
+    let shard = shard_for(node, group, digest)?;
     match is_in(node, &shard, digest).await? {
         true => Ok(()),
         false => write(node, &shard, digest, bytes).await,
@@ -117,7 +136,16 @@ async fn write(node: &Node, shard: &Shard, digest: &str, bytes: Bytes) -> Result
     Ok(())
 }
 
+/// The reason for which a run or a deployment has a bundle.
+pub(crate) enum Claim {
+    /// A client has named it. The steps use only pools in these regions.
+    Named { pools: Residency },
+    /// The run has it from its deployment or its caller, whose claim was checked.
+    Inherited,
+}
+
 /// Makes sure that the group for `run` has a bundle, without the mark of the retention. `None`: the first group.
+/// Fails if the bundle may be confined to fewer regions than `residency`.
 ///
 /// With a residency, the caller must have confined that group.
 pub(crate) async fn keep(
@@ -125,56 +153,88 @@ pub(crate) async fn keep(
     digest: &str,
     run: Option<&RunId>,
     residency: &Residency,
+    claim: &Claim,
 ) -> Result<(), EngineError> {
     let is_confined = !residency.is_anywhere();
     let has_groups = node.has_seen_version(ClusterVersion::REGIONAL_DATA).await;
-    let group = run
+    let of_run = run
         .filter(|_| has_groups)
         .map(|it| group_of(node, it, is_confined));
-    let shard = shard_for(node, group.unwrap_or_default(), digest)?;
-    if is_in(node, &shard, digest).await? {
-        return Ok(());
+    let group = of_run.unwrap_or_default();
+    let shard = shard_for(node, group, digest)?;
+    let is_there = is_in(node, &shard, digest).await?;
+    if is_there {
+        let may_leave = match (claim, node.topology().confined.groups.get(&group)) {
+            (Claim::Named { pools }, Some(regions)) => {
+                !residency.is_within(regions) && !pools.is_within(regions)
+            }
+            _ => false,
+        };
+        if !may_leave {
+            return Ok(());
+        }
+        let receipt = digest_of(&receipt(node, digest));
+        if is_in(node, &shard_for(node, group, &receipt)?, &receipt).await? {
+            return Ok(());
+        }
     }
-    match Box::pin(read_for_copy(node, digest, residency)).await? {
-        Some(bytes) if group.is_some() || !is_confined => write(node, &shard, digest, bytes).await,
-        _ => Ok(()),
+    let bytes = Box::pin(read_within(node, digest, residency, claim)).await?;
+    match !is_there && (of_run.is_some() || !is_confined) {
+        true => write(node, &shard, digest, bytes).await,
+        false => Ok(()),
     }
 }
 
-/// Reads a bundle for a group with this residency. `None`: its upload does not allow all these regions, so it stays where it is.
-async fn read_for_copy(
+/// Reads a bundle if an upload or a copy shows that it may be in all regions of a residency.
+async fn read_within(
     node: &Node,
     digest: &str,
     residency: &Residency,
-) -> Result<Option<Bytes>, EngineError> {
-    let is_confined = !residency.is_anywhere();
-    if is_confined && let Ok(Some(bytes)) = in_store(node, digest, Some(residency)).await {
-        return Ok(Some(bytes));
-    }
+    claim: &Claim,
+) -> Result<Bytes, EngineError> {
     let topology = node.topology();
-    let (mut open, mut narrower) = (Vec::new(), Vec::new());
-    for group in 0..topology.layout.groups().len() {
-        let regions = topology.confined.groups.get(&group);
-        let shard = shard_for(node, group, digest).ok();
-        match regions.is_none_or(|it| residency.is_within(it)) {
-            true => open.extend(shard),
-            false => narrower.extend(shard),
-        }
+    let is_open = |group: &usize| {
+        let regions = topology.confined.groups.get(group);
+        // A deployment may be older than the confinement of the first group.
+        regions.is_none_or(|it| residency.is_within(it))
+            || (*group == 0 && matches!(claim, Claim::Inherited))
+    };
+    let (open, narrower): (Vec<_>, Vec<_>) = (0..topology.layout.groups().len()).partition(is_open);
+    let shards = |groups: &[usize], digest: &str| {
+        Vec::from_iter(
+            groups
+                .iter()
+                .filter_map(|it| shard_for(node, *it, digest).ok()),
+        )
+    };
+    let uploaded = match residency.is_anywhere() {
+        true => Ok(None),
+        false => in_store(node, digest, Some(residency)).await,
+    };
+    if let Ok(Some(bytes)) = uploaded {
+        return Ok(bytes);
     }
-    let found = in_shards(node, open, digest).await;
-    if matches!(found, Ok(Some(_))) {
-        return found;
+    let copied = in_shards(node, shards(&open, digest), digest).await;
+    if let Ok(Some(bytes)) = copied {
+        return Ok(bytes);
     }
-    // A confined group also has bundles that are not confined. Only the stores tell them apart.
-    if in_store(node, digest, None).await?.is_some() {
-        // The index of a large project is in a store even if it is not confined.
-        let allowed = in_store(node, digest, Some(residency)).await;
-        return Ok(allowed.unwrap_or_default());
+    let receipt = digest_of(&receipt(node, digest));
+    let released = in_shards(node, shards(&narrower, &receipt), &receipt).await;
+    if matches!(released, Ok(Some(_))) {
+        return read(node, digest).await;
     }
-    match in_shards(node, narrower, digest).await? {
-        None => Err(found.err().unwrap_or_else(|| not_found(digest))),
-        bytes => Ok(bytes),
-    }
+    // The proof may be in a place that does not answer.
+    copied.and(released).and(uploaded)?;
+    read(node, digest).await?;
+    let wanted = match residency.is_anywhere() {
+        true => "all regions".to_owned(),
+        false => residency.to_string(),
+    };
+    Err(EngineError::BadInput {
+        action: "use the files of the workflow",
+        reason: format!("bundle {digest} may be confined, and no upload allows it in {wanted}"),
+        remedy: "give the workflow the `residency` of these files; if they may leave their regions, upload them again for this workflow".to_owned(),
+    })
 }
 
 /// Returns the nearest copy of a bundle.

@@ -10,7 +10,7 @@ use meson_protocol::token::DataPlace;
 
 use super::Engine;
 use crate::admission::residency::{self, ConfineOwner};
-use crate::catalog::bundles;
+use crate::catalog::bundles::{self, Claim};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -117,9 +117,12 @@ impl Engine {
     ) -> Result<Option<String>, EngineError> {
         let (node, mut definition) = (&self.node, definition.clone());
         residency::confine(node, &mut definition, owner)?;
-        let regions = &definition.residency;
+        let (regions, anywhere) = (&definition.residency, Residency::default());
+        let claim = Claim::Named {
+            pools: regions.clone(),
+        };
         if regions.is_anywhere() || node.options().is_one_machine {
-            Box::pin(bundles::keep(node, bundle, None, &Residency::default())).await?;
+            Box::pin(bundles::keep(node, bundle, None, &anywhere, &claim)).await?;
             return Ok(None);
         }
         let mut run = None;
@@ -133,7 +136,7 @@ impl Engine {
             residency::admit(node, &definition, &id).await?;
             run = Some(id);
         }
-        Box::pin(bundles::keep(node, bundle, run.as_ref(), regions)).await?;
+        Box::pin(bundles::keep(node, bundle, run.as_ref(), regions, &claim)).await?;
         // If the runs are in the first group, that group is confined.
         let is_first =
             run.is_some_and(|it| node.topology().widest().group_with(&ShardKey::run(&it)) == 0);
