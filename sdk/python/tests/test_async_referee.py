@@ -36,7 +36,9 @@ class Trial:
         return result
 
     def check(self, run):
-        result, found = run.result, self.warnings
+        result, decorated = run.result, {it for it in self.warnings if "above @step of above()" in it}
+        assert bool(decorated) == ("above" in self.program.fields["parts"]), self.seed
+        found = self.warnings - decorated
         if self.program.warning:
             assert found and all(self.program.warning in it and ".py:" in it for it in found), (self.seed, found)
         else:

@@ -1,4 +1,4 @@
-"""Warns about times and random numbers that the function reads once, for many runs or rounds."""
+"""Warns about times and random numbers that a graph reads once for many runs or rounds. Finds readings of a clock."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from ..frames import Scope
 _TIME = "time; use meson.scheduled_at(), or read the clock in a step"
 _RANDOM = "random value; use meson.run_id(), or draw it in a step"
 _NOW = {"now", "utcnow", "today", "time", "time_ns"}
+_STOPWATCHES = {"monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "clock_gettime", "clock_gettime_ns"}
 # Functions that use the current time or a new seed, if they have only this number of arguments.
 _TIME_BY_DEFAULT = {"strftime": 1, "localtime": 0, "gmtime": 0, "ctime": 0, "asctime": 0}
 _GENERATORS = {"Random", "SystemRandom", "default_rng", "RandomState"}
@@ -71,6 +72,13 @@ def _check_deployed(nodes: list[ast.AST], scope: Scope, code: CodeType, seen: se
                 targets = getattr(statement, "targets", [getattr(statement, "target", None)])
                 if any(getattr(it, "id", "") == node.id for it in targets):
                     _check_deployed(list(ast.walk(statement)), scope, code, seen)
+
+
+def reads_clock(call: ast.Call, scope: Scope) -> bool:
+    """Returns whether a call gets a time that is not only printed."""
+    function = scope.peek(call.func)
+    is_stopwatch = getattr(function, "__module__", "") == "time" and function.__name__ in _STOPWATCHES
+    return (is_stopwatch or _kind(call, scope, False) == _TIME) and not source.is_printed(call)
 
 
 def _has_own_generator(call: ast.Call, scope: Scope) -> bool:

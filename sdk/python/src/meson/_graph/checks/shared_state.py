@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import ast
 import inspect
-import linecache
 import os
-import re
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
@@ -14,13 +12,14 @@ from contextvars import ContextVar
 from types import FunctionType, ModuleType
 from typing import Any
 
-from ..._runtime.functions import is_async, is_step, unwrapped
+from ..._runtime.functions import is_step, unwrapped
 from ..._shipping import syntax, targets
 from ..._shipping.left_behind import SETTING
 from ..._shipping.mentions import Mentions, codes
 from ..._shipping.seeds import DRAWS
 from ...placeholders import Place
 from .. import frames, source
+from . import clocks
 
 # A global name or an attribute of a class: the address of its module's names or of its class, and the name.
 Key = tuple[int, str]
@@ -44,6 +43,10 @@ class Side:
         # The steps that return a changed argument, with its name and a call that ignores the result.
         self.dropped: list[tuple[str, str, Place]] = []
         self.races: list[Place] = []
+        # The calls like `time.time()`, each with the name of its method, or else an empty one.
+        self._clocks: list[tuple[str, Place]] = []
+        # The names in the functions that are no methods.
+        self._called = {"", "__init__", "__enter__", "__exit__", "__aenter__", "__aexit__"}
         # Lazy objects of libraries can raise anything, and a warning must not fail the workflow.
         with suppress(Exception):
             mentions = Mentions(function, imports=False, enters_steps=calls_steps)
@@ -52,12 +55,19 @@ class Side:
                 with suppress(Exception):
                     self._read(it)
 
+    def clocks(self) -> list[Place]:
+        """Returns where it reads a clock. The methods of an object that it only passes to a step do not count."""
+        return [place for method, place in self._clocks if method in self._called]
+
     def _read(self, function: FunctionType) -> None:
         all_code = list(codes(function.__code__))
         names = {name for code in all_code for name in code.co_names}
         self.words.update(names, (it for code in all_code for it in code.co_consts if isinstance(it, str)))
         own = {name for code in all_code for name in (*code.co_varnames, *code.co_cellvars, *code.co_freevars)}
         scope = frames.Scope(dict.fromkeys(own - names, frames.MISSING), function.__globals__)
+        with_imports = frames.Scope(_imported_values(function), dict.fromkeys(own - names), function.__globals__)
+        is_method = function.__qualname__.split(".")[-2:-1] not in ([], ["<locals>"])
+        self._called.update(() if is_method else names)
 
         def key_of(node: Any) -> Key | None:
             if isinstance(node, ast.Name) and node.id in names and node.id not in own:
@@ -80,6 +90,8 @@ class Side:
             if isinstance(node, ast.Call):
                 callee = scope.peek(node.func)
                 self._read_call(function, node, callee, own)
+                if clocks.reads_clock(node, with_imports):
+                    self._clocks.append((function.__name__ if is_method else "", _place(function, node)))
                 if callee is next and node.args and (key := key_of(node.args[0])):
                     self.iterators.setdefault(key, _place(function, node))
                 target = target or (isinstance(node.func, ast.Attribute) and _changes_its_object(callee) and node.func)
@@ -135,6 +147,18 @@ def _imported(function: FunctionType) -> set[str]:
     return {it.asname or it.name.partition(".")[0] for it in source.nodes_of(function) if isinstance(it, ast.alias)}
 
 
+def _imported_values(function: FunctionType) -> dict[str, object]:
+    """Returns what a function imports in its body, as far as this process has the modules."""
+    found: dict[str, object] = {}
+    for node in source.nodes_of(function):
+        if isinstance(node, ast.Import):
+            found.update({it.asname or it.name: sys.modules.get(it.name) for it in node.names})
+        elif isinstance(node, ast.ImportFrom):
+            names = getattr(sys.modules.get(node.module or ""), "__dict__", {})
+            found.update({it.asname or it.name: names.get(it.name) for it in node.names})
+    return found
+
+
 def _place(function: Any, node: ast.AST) -> Place:
     return Place.of(function.__code__.co_filename, getattr(node, "lineno", 0))
 
@@ -161,7 +185,7 @@ class Sides:
         self.steps = {id(it.__wrapped__): (it, Side(it.__wrapped__, True)) for it in self.own.steps}
 
     def warnings(self) -> Iterator[str]:
-        """Returns the lost changes that the source shows."""
+        """Returns the lost changes and the clocks that the source shows."""
         sides = [side for _, side in self.steps.values()]
         for name, place in self.own.variables.items():
             if any(
@@ -175,6 +199,11 @@ class Sides:
                     f"{'.'.join(names)}(){place} has no effect on the steps of a cluster; pass its value as an "
                     "argument, and call it in the step"
                 )
+        for place in self.own.clocks()[:1]:
+            yield (
+                f"the workflow function reads the clock{place}, and each replay gets another time, so a deadline may "
+                "never pass; use asyncio.get_running_loop().time() or meson.scheduled_at(), or read it in a step"
+            )
         for step, name, place in self.own.dropped:
             yield f"{step}() changes its own copy of `{name}`, and the call{place} ignores the result; assign it"
         for step, side in self.steps.values():
@@ -193,17 +222,10 @@ class Sides:
                     f"{step.__name__}() changes `{key[1]}`{place}, but on a cluster the workflow function and other "
                     "steps have their own copies; return the value"
                 )
-        wrappers = [it for it in targets.decorators_above(step) if inspect.isfunction(it)]
-        plain = [it for it in wrappers if is_async(step) and not inspect.iscoroutinefunction(it)]
-        if any(re.search("is_?coroutine", "".join(linecache.getlines(it.__code__.co_filename))) for it in plain):
+        if targets.decorators_above(step):
             yield (
-                f"the decorator above @step of {step.__name__}(){_definition(step)} takes it for a plain function, and "
-                "does not await it; put @step on top, or decorate an async function that awaits the step"
-            )
-        if any(isinstance(node, (ast.With, ast.AsyncWith)) for it in wrappers for node in source.nodes_of(it)):
-            yield (
-                f"the decorator above @step of {step.__name__}(){_definition(step)} runs in the workflow function, so "
-                "its `with` has no effect in the step; to run it there, put @step on top"
+                f"the decorator above @step of {step.__name__}(){_definition(step)} runs in the workflow function, and "
+                "has no effect within the step; put @step on top, or decorate another function that calls the step"
             )
 
 
