@@ -155,3 +155,21 @@ def test_hung_script_with_two_devices_continues(project):
     first, second = (project.start("mesonctl", "logs", run, "train", "--attempt", it) for it in "12")
     assert all(it in first.stdout + first.stderr for it in ("in on_step", "in backward"))
     assert "Restored all states" in second.stdout + second.stderr
+
+
+def test_compiled_function_can_read_variables(project):
+    code = """
+        import os, torch
+
+        def scale(x):
+            return x * int(os.environ.get("FIRST_READ_HERE", "3")) * len(os.path.expanduser("/a"))
+
+        @step(retries=0, resources={"mem": "2g"})
+        def compiled():
+            return torch.compile(scale, backend="eager", fullgraph=True)(torch.ones(1)).item()
+
+        @workflow
+        def flow():
+            return compiled()
+    """
+    assert project.compare(code) == "6.0"

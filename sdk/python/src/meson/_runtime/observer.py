@@ -10,6 +10,7 @@ Each process appends entries to the file `reads` in its task folder: a letter, a
     !      entries are missing
 
 crates/executor/src/attempt/reads has the other side, and sees for itself which files of the project are opened.
+Any name may be a secret. The executor hides it in the record, and overwrites this file.
 """
 
 from __future__ import annotations
@@ -26,6 +27,10 @@ if TYPE_CHECKING:
 # A folder with more noted entries stands for all of them.
 _PER_FOLDER = 32
 _MAX_ENTRIES = 20_000
+# The limit for all texts that the observer keeps in memory.
+_MAX_CHARACTERS = 1 << 23
+# No path can exceed PATH_MAX and NAME_MAX of Linux. Such a text is data, like an image in base64.
+_PATH_MAX, _NAME_MAX = 4096, 255
 # The limit for each kind of change. They are only samples.
 _MAX_CHANGES = 1_000
 _TOO_LONG = 1 << 27
@@ -42,6 +47,12 @@ def _package_start(path: str) -> int:
     """Returns the position of the package's name in the path of an installed file, or 0."""
     found = max(path.rfind("/site-packages/"), path.rfind("/dist-packages/"))
     return found + len("/site-packages/") if found >= 0 else 0
+
+
+def _is_path(text: str) -> bool:
+    if len(text) >= _PATH_MAX or "\0" in text:
+        return False
+    return len(text) <= _NAME_MAX or max(map(len, text.split("/"))) <= _NAME_MAX
 
 
 def _real_root(root: str) -> str:
@@ -66,6 +77,7 @@ class Observer:
         self._entries: dict[str, set[str]] = {}
         self._packages: tuple[str, ...] = ()
         self._changes = {"w": 0, "a": 0, "x": 0}
+        self._characters = 0
 
     def begin(self) -> None:
         if root := os.environ.get("MESON_SANDBOX"):
@@ -98,9 +110,13 @@ class Observer:
             except OSError:
                 return
 
+    def _is_full(self) -> bool:
+        return len(self._seen) >= _MAX_ENTRIES or self._characters >= _MAX_CHARACTERS
+
     def note(self, entry: str) -> None:
-        entry = entry if len(self._seen) < _MAX_ENTRIES else "!"
-        if entry not in self._seen:
+        entry = "!" if self._is_full() else entry
+        if entry not in self._seen and "\0" not in entry:
+            self._characters += len(entry)
             self._seen[entry] = None
             if self._file:
                 self._write(entry)
@@ -109,6 +125,8 @@ class Observer:
         """`end` is `/` for a listing, and `/**` for all files below a folder."""
         try:
             path = os.fsdecode(given)
+            if not _is_path(path):
+                return
             if not path.startswith("/") or "/." in path or "//" in path or path.endswith("/"):
                 path = os.path.abspath(path)
         except (TypeError, ValueError, OSError):
@@ -132,7 +150,8 @@ class Observer:
         if kind + path[start:] + end in self._seen:
             return
         self.note(kind + path[start:] + end)
-        while len(path) > max(start, 1):
+        while len(path) > max(start, 1) and not self._is_full():
+            self._characters += len(path)
             path, _, name = path.rpartition("/")
             names = self._entries.setdefault(path, set())
             if name in names:
@@ -141,6 +160,8 @@ class Observer:
             if len(names) > _PER_FOLDER and path:
                 self._trees = (*(it for it in self._trees if not it.startswith(f"{path}/")), f"{path}/")
                 self.note(f"f{path[start:]}" if start else f"r{path}/**")
+        if self._is_full():
+            self.note("!")
 
     def _opened(self, path: Any, mode: Any, flags: int) -> None:
         # Most reads of a large data set end here.
@@ -228,7 +249,29 @@ class Observer:
         self._watch_variables()
         for name in ("stat", "lstat", "access"):
             setattr(os, name, _Probe(getattr(os, name)))
-        os.open, os.path.expanduser = _Open(os.open), _Expansion(os.path.expanduser)
+        os.open = _Open(os.open)
+        self._watch_expansions()
+
+    def _watch_expansions(self) -> None:
+        """Arrow and Polars pass each path to `os.path.expanduser` before their native code reads or writes."""
+        expand = os.path.expanduser
+
+        @_untraced
+        def note_found(found: Any) -> None:
+            caller = sys._getframe(1).f_back
+            if caller and str(caller.f_globals.get("__name__")).startswith(("pyarrow.", "polars.")):
+                start, pattern, _ = os.fsdecode(found).split("file://")[-1].partition("*")
+                self._note_data("p", os.path.dirname(start) or "." if pattern else start)
+
+        def expanduser(path: Any) -> Any:
+            found = expand(path)
+            note_found(found)
+            return found
+
+        # `pickle` finds a function by these.
+        expanduser.__module__, expanduser.__qualname__ = expand.__module__, expand.__qualname__
+        expanduser.__doc__ = expand.__doc__
+        os.path.expanduser = expanduser
 
     def _watch_variables(self) -> None:
         kind: Any = type(os.environ)
@@ -237,20 +280,40 @@ class Observer:
         # A copy reads all variables in their order, which must not count as a read of each parameter. The next is last.
         copied: list[object] = []
 
-        def get(environ: object, name: Any) -> Any:
+        @_untraced
+        def note_name(name: Any) -> None:
             if copied[-1:] == [name]:
                 del copied[-1:]
             elif isinstance(name, (str, bytes)) and name not in known:
+                if len(name) > _PATH_MAX or self._is_full():
+                    return self.note("v*")
                 known.add(name)
                 self.note(f"v{os.fsdecode(name)}")
+            return None
+
+        @_untraced
+        def note_all() -> None:
+            self.note("v*")
+            copied[:] = reversed([*iterate(os.environ)])
+
+        def get(environ: object, name: Any) -> Any:
+            note_name(name)
             return read(environ, name)
 
         def names(environ: object) -> Any:
-            self.note("v*")
-            copied[:] = reversed([*iterate(environ)])
+            note_all()
             return iterate(environ)
 
         kind.__getitem__, kind.__iter__ = get, names
+
+
+def _untraced(function: Callable[..., None]) -> Callable[..., None]:
+    """Lets `torch.compile` call a function while it compiles. It cannot trace I/O, and `fullgraph=True` would fail.
+
+    `torch.compiler.assume_constant_result` sets the same mark.
+    """
+    vars(function)["_dynamo_marked_constant"] = True
+    return function
 
 
 def _is_import(hook: FrameType) -> bool:
@@ -277,12 +340,10 @@ def _below(folder: int | None, path: Any, hook: FrameType) -> Any:
 class _Probe:
     """Replaces a function like `os.stat`, which has no audit event. Unlike a function, it does not become a method."""
 
-    _MODULE = "os"
-
     def __init__(self, original: Any) -> None:
         self.__wrapped__ = original
         self.__name__ = self.__qualname__ = original.__name__
-        self.__module__, self.__doc__ = self._MODULE, original.__doc__
+        self.__module__, self.__doc__ = "os", original.__doc__
         for able in (os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks):
             if original in able:
                 able.add(self)
@@ -304,19 +365,6 @@ class _Open(_Probe):
         return self.__wrapped__(path, *more, **named)
 
 
-class _Expansion(_Probe):
-    """Replaces `os.path.expanduser`. Arrow and Polars pass each path to it before their native code reads or writes."""
-
-    _MODULE = "posixpath"
-
-    def __call__(self, path: Any, *more: Any, **named: Any) -> Any:
-        found, caller = self.__wrapped__(path, *more, **named), sys._getframe().f_back
-        if caller and str(caller.f_globals.get("__name__")).startswith(("pyarrow.", "polars.")):
-            start, pattern, _ = os.fsdecode(found).split("file://")[-1].partition("*")
-            observer._note_data("p", os.path.dirname(start) or "." if pattern else start)
-        return found
-
-
 observer = Observer()
-if __name__ == "_meson_observer":
+if __name__ == "_meson_observer" and "MESON_UNOBSERVED" not in os.environ:
     observer.install()
