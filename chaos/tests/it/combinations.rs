@@ -11,7 +11,7 @@ use meson_chaos::combinations::{real, shrink::shrink, source};
 /// The words of the language that no game has, by reason.
 const NOT_PLAYED: [&str; 4] = [
     // They only choose the program or its environment.
-    "r scala hive spark docker external secret title kind files inputs read_only_inputs one_log warm requirements",
+    "r scala hive spark docker external secret title kind files inputs read_only_inputs one_log warm observe requirements",
     // They only choose its place or its size.
     "auto where prefer spread deadline region pool owner",
     // They start runs. The stories of the simulation have them.

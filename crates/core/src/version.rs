@@ -116,6 +116,9 @@ impl ClusterVersion {
     pub const RECOUNTS: Self = Self::V5;
     /// A coordinator that knows this version answers requests to verify its data.
     pub const VERIFICATION: Self = Self::V5;
+
+    /// A record of reads has keyed digests of the names that may be secrets.
+    pub const HIDDEN_NAMES: Self = Self::V6;
 }
 
 impl fmt::Display for ClusterVersion {

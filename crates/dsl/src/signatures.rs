@@ -7,7 +7,7 @@ macro_rules! with_common {
             $($own,)* "name", "title", "env", "inputs", "outputs", "produces", "resources", "where", "prefer",
             "preemptible", "spread", "gang", "retries", "timeout", "unreachable", "deadline", "region", "pool",
             "owner", "files", "kind", "limits", "cache", "requirements", "lock", "cleanup",
-            "read_only_inputs", "one_log", "warm", "cold", "priority", "max_silence",
+            "read_only_inputs", "one_log", "warm", "cold", "observe", "priority", "max_silence",
         ]
     };
 }

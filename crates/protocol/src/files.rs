@@ -15,10 +15,26 @@ use nix::fcntl::OFlag;
 /// # Errors
 /// An error of the file system, or [`ErrorKind::InvalidData`] if it is not a regular file.
 pub fn open_file(path: &Path) -> io::Result<File> {
+    open(path, false)
+}
+
+/// Like [`open_file`], but also for writing.
+///
+/// # Errors
+/// Those of [`open_file`].
+pub fn open_file_to_change(path: &Path) -> io::Result<File> {
+    open(path, true)
+}
+
+fn open(path: &Path, writes: bool) -> io::Result<File> {
     let no_file = || io::Error::new(ErrorKind::InvalidData, "it is not a regular file");
     let mut options = File::options();
     let flags = (OFlag::O_NONBLOCK | OFlag::O_NOFOLLOW).bits();
-    let opened = options.read(true).custom_flags(flags).open(path);
+    let opened = options
+        .read(true)
+        .write(writes)
+        .custom_flags(flags)
+        .open(path);
     let file = opened.map_err(|error| match error.raw_os_error() {
         Some(code) if code == Errno::ELOOP as i32 => no_file(),
         _ => error,

@@ -26,6 +26,8 @@ const KEEP: Duration = Duration::from_secs(30 * 86_400);
 const RUNS: &str = "runs";
 /// The subfolder with a file for each [`Version`].
 const VERSIONS: &str = "versions";
+/// The file with random bytes for the ids of versions. With a plain digest, a reader of a backup could test guesses of a value.
+const SALT: &str = "salt";
 
 /// Creates the folder, and deletes the files of old runs.
 ///
@@ -37,6 +39,9 @@ pub fn prepare(folder: &Path) -> io::Result<()> {
         .recursive(true)
         .mode(0o700)
         .create(&runs)?;
+    if !folder.join(SALT).exists() {
+        fs::write(folder.join(SALT), uuid::Uuid::new_v4().as_bytes())?;
+    }
     let newest = runs.metadata()?.modified()?;
     for entry in fs::read_dir(runs)? {
         let entry = entry?;
@@ -145,11 +150,12 @@ impl Version {
     /// Returns the id. If the file cannot be written, the steps with this id run again.
     #[must_use]
     pub fn store(&self, folder: &Path) -> String {
+        let salt = fs::read(folder.join(SALT)).unwrap_or_default();
         let (json, folder) = (
             serde_json::to_vec(&self.0).unwrap_or_default(),
             folder.join(VERSIONS),
         );
-        let id = hex::encode(&Sha256::digest(&json)[..8]);
+        let id = hex::encode(&Sha256::digest([&salt[..], &json].concat())[..8]);
         let (file, part) = (
             folder.join(&id),
             folder.join(format!("{id}.{}", std::process::id())),
@@ -166,6 +172,11 @@ impl Version {
         hex::decode(id).ok()?;
         let json = fs::read(folder.join(VERSIONS).join(id)).ok()?;
         serde_json::from_slice(&json).ok().map(Self)
+    }
+
+    #[must_use]
+    pub fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
     }
 
     /// Returns the names of the variables that differ.

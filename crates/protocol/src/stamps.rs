@@ -6,6 +6,7 @@
 //! | `/data/` | the names in the folder |
 //! | `/data/**` | the name, size and time of any file below |
 
+use std::collections::HashMap;
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -13,11 +14,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use meson_core::run::judge::Stamp;
+use meson_core::run::name_key::{NameKey, is_hidden};
 use meson_core::units::Timestamp;
 use sha2::{Digest, Sha256};
 
 /// A larger tree gets no stamp. The limit also ends a circle of links.
 const MAX_ENTRIES: usize = 2_000_000;
+/// The stamp of a path that does not exist.
+pub const MISSING: &str = "none";
 
 /// Returns `None` if the state is unknown. Blocks the thread.
 #[must_use]
@@ -27,7 +31,7 @@ pub fn of(entry: &str) -> Option<Stamp> {
         Ok(meta) => meta,
         Err(error) if is_missing(&error) => {
             return Some(Stamp {
-                text: "none".to_owned(),
+                text: MISSING.to_owned(),
                 changed_at: None,
             });
         }
@@ -42,6 +46,62 @@ pub fn of(entry: &str) -> Option<Stamp> {
         text,
         changed_at: Some(newest.max(changed_at(&meta))),
     })
+}
+
+/// Returns the stamps of paths that can have hidden parts. It lists each folder only once to find these.
+#[derive(Debug)]
+pub struct Finder {
+    key: NameKey,
+    /// The names in each folder, by their hidden forms. `None`: the folder cannot be listed.
+    folders: HashMap<String, Option<HashMap<String, String>>>,
+}
+
+impl Finder {
+    #[must_use]
+    pub fn new(key: NameKey) -> Self {
+        let folders = HashMap::new();
+        Self { key, folders }
+    }
+
+    /// Like [`of`]. The stamp of a hidden path is a keyed digest.
+    pub fn stamp(&mut self, entry: &str) -> Option<Stamp> {
+        if !is_hidden(entry) {
+            return of(entry);
+        }
+        self.key.fits(entry).then_some(())?;
+        let (key, mut path) = (&self.key, String::new());
+        for part in entry.split('/').skip(1) {
+            path.push('/');
+            if !is_hidden(part) {
+                path.push_str(part);
+                continue;
+            }
+            let names = self.folders.entry(path.clone());
+            let names = names.or_insert_with(|| hidden_names(&path, key));
+            let Some(name) = names.as_ref()?.get(part) else {
+                return Some(Stamp {
+                    text: key.digest(MISSING),
+                    changed_at: None,
+                });
+            };
+            path.push_str(name);
+        }
+        let mut stamp = of(&path)?;
+        stamp.text = key.digest(&stamp.text);
+        Some(stamp)
+    }
+}
+
+fn hidden_names(folder: &str, key: &NameKey) -> Option<HashMap<String, String>> {
+    let entries = match fs::read_dir(folder) {
+        Ok(entries) => entries,
+        Err(error) => return is_missing(&error).then(HashMap::new),
+    };
+    let names = entries.map(|it| {
+        let name = it.ok()?.file_name().to_string_lossy().into_owned();
+        Some((key.hide(&name), name))
+    });
+    names.collect()
 }
 
 fn is_missing(error: &io::Error) -> bool {

@@ -16,6 +16,7 @@ use meson_core::definition::ProcessOptions;
 use meson_core::ids::TaskId;
 use meson_core::matching::Gang;
 use meson_core::resources::Resources;
+use meson_core::run::name_key::NameKey;
 use meson_core::run::{Failure, LaunchKind, LaunchSpec, Params, limits};
 pub use meson_core::sizing::Usage;
 use meson_core::units::Duration;
@@ -72,6 +73,9 @@ pub struct TaskPayload {
     /// `None`: the task ends with this attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<WorkerTerms>,
+    /// Hides names in the record of reads. `None`: the cluster version is below 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name_key: Option<NameKey>,
 }
 
 /// The permission for a task to become a [worker](crate::worker).
@@ -133,6 +137,7 @@ impl TaskPayload {
             grants: BTreeMap::new(),
             store: StoreLocation::default(),
             worker: None,
+            name_key: None,
         }
     }
 

@@ -17,6 +17,7 @@ use std::fmt;
 use hmac::{Hmac, KeyInit, Mac};
 use meson_core::ids::TaskId;
 use meson_core::residency::Residency;
+use meson_core::run::name_key::NameKey;
 use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -168,6 +169,11 @@ impl ClusterSecret {
     pub fn derive(&self, purpose: &str) -> [u8; 32] {
         let mac = self.mac(b"meson key 1\0", purpose.as_bytes());
         mac.finalize().into_bytes().into()
+    }
+
+    #[must_use]
+    pub fn name_key(&self) -> NameKey {
+        NameKey::new(self.derive("names in records of reads"))
     }
 
     /// Derives a secret for a component that derives its own keys.

@@ -326,3 +326,57 @@ def test_no_value_of_a_variable_or_secret_is_stored(user, cluster):
     assert run.id.encode() in stored
     assert b"is-secret" not in stored
     assert "is-secret" not in json.dumps(Client().get(f"/v1/runs/{run.id}/events"))
+
+
+def test_data_that_is_tried_as_a_path_costs_no_memory(user):
+    steps = """
+    @step(retries=0, cache=True)
+    def decode():
+        import tracemalloc
+        texts = [f"{number}" + "abcdefgh/" * size for number in range(5) for size in (2_000, 120_000)]
+        tracemalloc.start()
+        assert not any(os.path.isfile(it) or os.getenv(it[:20_000]) for it in texts)
+        return tracemalloc.get_traced_memory()[1]
+    """
+    user.write(steps, ["return decode()"])
+    assert user.run().result < 5 << 20
+    assert user.run()["decode"].state == "memoized"
+
+
+def test_record_above_its_limit_fails_no_step_and_keeps_no_result(user):
+    steps = """
+    @step(retries=0, cache=True)
+    def look():
+        with open(OUT / "starts", "a") as file:
+            file.write("x")
+        # 900 paths of 2 kB, and at most 30 in each folder.
+        deep = "/".join(["d" * 250] * 8)
+        paths = [OUT / f"{it // 30}/{deep}/{it}" for it in range(900)]
+        for it in paths:
+            os.stat(it)
+        return sum(it.stat().st_size for it in paths)
+    """
+    for number in range(900):
+        file = user.outside.joinpath(str(number // 30), *["d" * 250] * 8, str(number))
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch()
+    user.write(steps, ["return look()"])
+    assert user.run().result == 0
+    file.write_text("1")
+    assert user.run().result == 1
+    assert (user.outside / "starts").read_text() == "xx"
+
+
+def test_step_that_is_not_observed_depends_on_more(user):
+    body = """():
+    import posix
+    values = open("rate").read(), os.environ["TINU"[::-1]]
+    return [os.stat is posix.stat and os.environ.__getitem__.__module__ == "os", *values]
+"""
+    options = {"observed": "", "plain": "observe=False", "warm": "observe=False, warm=True"}
+    steps = "".join(f"@step(cache=True, {it})\ndef {name}{body}" for name, it in options.items())
+    user.write(steps, ["return [observed(), plain(), warm()]"], "defaults={'files': ['rate']}")
+    for rate, unit in "1s", "2s", "2m":
+        user.project.write({"rate": rate})
+        assert user.run(UNIT=unit).result == [[it, rate, unit] for it in (False, True, True)]
+    assert user.run(UNIT="m")["plain"].state == "memoized"

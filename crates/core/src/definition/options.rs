@@ -21,19 +21,22 @@ pub struct ProcessOptions {
     pub cold: bool,
     /// The process is the function of a dynamic workflow, and can call steps.
     pub dynamic: bool,
+    /// Its Python processes do not report what they read.
+    pub unobserved: bool,
 }
 
 impl ProcessOptions {
     /// The value of each variable.
     pub const ON: &str = "1";
 
-    fn by_variable(&mut self) -> [(&'static str, &mut bool); 5] {
+    fn by_variable(&mut self) -> [(&'static str, &mut bool); 6] {
         [
             ("MESON_READ_ONLY_INPUTS", &mut self.read_only_inputs),
             ("MESON_ONE_LOG", &mut self.one_log),
             ("MESON_WARM", &mut self.warm),
             ("MESON_COLD", &mut self.cold),
             ("MESON_DYNAMIC_FUNCTION", &mut self.dynamic),
+            ("MESON_UNOBSERVED", &mut self.unobserved),
         ]
     }
 

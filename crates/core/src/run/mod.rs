@@ -68,6 +68,7 @@ pub mod key;
 mod launch;
 mod launch_format;
 pub mod limits;
+pub mod name_key;
 mod origin;
 pub mod outdated;
 mod output_cache;

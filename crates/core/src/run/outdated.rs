@@ -45,7 +45,11 @@ pub fn outdated(plan: &Plan, records: &MemoryRecords, present: &Present) -> Outd
     for (path, stamp) in &present.stamps {
         let found = match stamp.changed_at {
             Some(at) => Some(at) >= ended_at,
-            None => !removers.iter().any(|it| it.removed.covers(path)),
+            None => {
+                let hidden = present.key.as_ref().map(|it| it.hide(path));
+                let mut forms = hidden.iter().chain([path]);
+                !forms.any(|path| removers.iter().any(|it| it.removed.covers(path)))
+            }
         };
         is_foreign.insert(path, found);
     }

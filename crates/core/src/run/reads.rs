@@ -4,10 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::name_key::{NameKey, Search};
+
 /// The limit for each list of a record.
 pub const MAX_ENTRIES: usize = 200;
 /// The limit for [`Reads::outside`].
 pub const MAX_OUTSIDE: usize = 1_000;
+/// The limit for a record as JSON, in bytes. It must fit into the result of an attempt, together with the outputs.
+pub const MAX_BYTES: usize = 256 << 10;
 
 /// Paths, each of which stands for itself and for all below it. The empty path stands for everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +69,7 @@ impl Paths {
 }
 
 /// The record of an attempt. It has names and stamps, and no value of a variable. Storing it needs cluster version 5.
+/// Any name can be [hidden](super::name_key).
 ///
 /// The fields from `shell` on are set only for `mesond dev`, because other coordinators cannot see what their agents see.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +81,7 @@ pub struct Reads {
     /// The paths of the project that it has looked for or listed, with or without success.
     #[serde(skip_serializing_if = "Paths::is_empty")]
     pub probed: Paths,
-    /// The parameters that it has read by their [variables](Self::variable_of).
+    /// The parameters that it has read by their [variables](Self::variable_of), or [`Self::ALL`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub parameters: BTreeSet<String>,
     /// Identifies the variables of the user's shell at that time. Empty: unknown.
@@ -100,7 +105,7 @@ pub struct Reads {
 }
 
 impl Reads {
-    /// Stands for all variables.
+    /// Stands for all variables, or all parameters.
     pub const ALL: &'static str = "*";
     /// Among the variables, the path of the program with this name.
     pub const INTERPRETER: &'static str = "python3";
@@ -134,7 +139,16 @@ impl Reads {
             self.outside.clear();
             self.add_unlisted_data();
         }
-        self
+        self.within_limit()
+    }
+
+    /// Returns a wider record if this one exceeds [`MAX_BYTES`].
+    #[must_use]
+    pub fn within_limit(self) -> Self {
+        match serde_json::to_vec(&self).is_ok_and(|it| it.len() <= MAX_BYTES) {
+            true => self,
+            false => self.without_names(),
+        }
     }
 
     /// Adds outside data that no comparison finds unchanged.
@@ -160,10 +174,19 @@ impl Reads {
     #[must_use]
     pub fn without_names(self) -> Self {
         let mut reads = Self::unknown();
-        if !self.shell.is_empty() {
+        reads.parameters.insert(Self::ALL.to_owned());
+        if !self.shell.is_empty() || !self.outside.is_empty() {
             reads.add_unlisted_data();
         }
         reads
+    }
+
+    /// Returns whether the attempt may have read a parameter. Without a key, only those count that its run had.
+    pub(super) fn has_parameter(&self, name: &str, key: Option<&NameKey>) -> bool {
+        let list = self.parameters.iter().map(String::as_str);
+        let search = key.map_or(Search::Plain, |key| Search::new(Some(key), list));
+        self.parameters.contains(Self::ALL)
+            || search.finds(&Self::variable_of(name), |it| self.parameters.contains(it))
     }
 
     /// Returns the name by which [`Self::parameters`] knows a parameter.
@@ -176,6 +199,20 @@ impl Reads {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn record_above_the_limit_of_bytes_is_unknown() {
+        let mut reads = Reads::default();
+        reads.probed.add(&"a".repeat(MAX_BYTES / 2));
+        assert_eq!(reads.clone().within_limit(), reads);
+        reads.probed.add(&"b".repeat(MAX_BYTES / 2));
+        let wider = reads.within_limit();
+        assert_eq!(
+            (&wider.files, &wider.probed),
+            (&Paths::all(), &Paths::all())
+        );
+        assert!(wider.has_parameter("rate", None));
+    }
 
     #[test]
     fn many_paths_stay_covered_within_the_limit() {

@@ -125,6 +125,7 @@ pub(super) fn step(
             one_log: args.boolean("one_log")?,
             warm: args.boolean("warm")?,
             cold: args.boolean("cold")?,
+            unobserved: args.take("observe").is_some() && !args.boolean("observe")?,
         },
     };
     let files = session.named.take();

@@ -111,8 +111,10 @@ impl Wanted {
 
     /// Returns their state for a run. Only `mesond dev` can see them.
     pub(crate) async fn look(self, node: &Node, run: &RunId, files: Files) -> Present {
+        let key = node.secret().name_key();
         let mut present = Present {
             files,
+            key: Some(key.clone()),
             ..Present::default()
         };
         let Some((folder, run)) = node.options().shells.clone().zip(Some(run.clone())) else {
@@ -128,8 +130,8 @@ impl Wanted {
             let variables = stored
                 .chain(earlier)
                 .map(|(then, id)| (id, then.changes(&now)));
-            let stamps = self.paths.into_iter();
-            let stamps = stamps.filter_map(|path| stamps::of(&path).map(|it| (path, it)));
+            let (stamps, mut finder) = (self.paths.into_iter(), stamps::Finder::new(key));
+            let stamps = stamps.filter_map(|path| finder.stamp(&path).map(|it| (path, it)));
             (variables.collect(), stamps.collect())
         });
         (present.variables, present.stamps) = looked.await.unwrap_or_default();

@@ -1,5 +1,6 @@
 //! Begins and ends the [observation](crate::attempt::reads) of an attempt.
 
+use std::mem::take;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -9,10 +10,11 @@ use meson_core::expression::Piece;
 use meson_core::run::judge::Work;
 use meson_core::run::{LaunchKind, LaunchSpec, Reads};
 use meson_core::units::Timestamp;
+use meson_protocol::shell;
 
 use super::Attempt;
 use crate::attempt::masking::Masker;
-use crate::attempt::reads::Setting;
+use crate::attempt::reads::{Setting, hiding};
 use crate::failure::TaskFailure;
 use crate::runtimes::reuse::files::Keeps;
 use crate::setup::storage::{blocking, now};
@@ -73,6 +75,8 @@ pub(super) fn setting(attempt: &Attempt<'_>) -> Setting {
             .shell(&spec.task.run, settings)
             .filter(|_| !is_container),
         own: own.into_iter().flatten().map(Path::to_owned).collect(),
+        key: attempt.payload.name_key.clone(),
+        has_secrets: spec.uses_secrets,
     }
 }
 
@@ -96,10 +100,27 @@ pub(super) async fn reads(
     }
     // The key of the step has these.
     reads.variables.retain(|it| !spec.env.contains_key(it));
+    if spec.options.unobserved {
+        reads.parameters.insert(Reads::ALL.to_owned());
+    }
+    hide_names(attempt, &mut reads);
     if spec.uses_secrets && reads.names().any(|it| secrets.mask(it) != it) {
         return Some(reads.without_names());
     }
-    Some(reads)
+    Some(reads.within_limit())
+}
+
+fn hide_names(attempt: &Attempt<'_>, reads: &mut Reads) {
+    let (spec, key) = (&attempt.payload.spec, attempt.payload.name_key.as_ref());
+    let parameters = || spec.params.iter().map(|it| it.0).chain(&spec.unused_params);
+    let is_parameter = |name: &str| parameters().any(|it| Reads::variable_of(it) == name);
+    reads.parameters = hiding::names(take(&mut reads.parameters), key, is_parameter);
+    // Without a key, the judge needs the names of the variables that are set.
+    let folder = attempt.context.settings.shells.as_deref();
+    let shell = folder.filter(|_| key.is_none());
+    let shell = shell.and_then(|it| shell::Version::load(it, &reads.shell));
+    let is_set = |name: &str| shell.as_ref().is_some_and(|it| it.has(name));
+    reads.variables = hiding::names(take(&mut reads.variables), key, is_set);
 }
 
 fn is_python(spec: &LaunchSpec) -> bool {

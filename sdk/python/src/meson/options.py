@@ -47,6 +47,7 @@ if TYPE_CHECKING:
         one_log: bool
         warm: bool
         cold: bool
+        observe: bool
         gang: Setting
         limits: Mapping[str, int]
         retries: int
@@ -323,6 +324,7 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "one_log": _single("one_log", _truth),
     "warm": _single("warm", _truth),
     "cold": _single("cold", _truth),
+    "observe": lambda name, value: {"unobserved": not _truth(name, value)},
     "gang": _single("gang", lambda name, value: _of("gang", name, value)),
     "limits": _single("limits", _mapping),
     "retries": _single("retries", _integer),
@@ -404,7 +406,7 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
         raise MesonError("a step takes either `warm` or `cold`, not both; remove one of them")
     if fields.get("warm") and fields.get("gang", {}).get("tasks", 1) > 1:
         raise MesonError("a gang cannot be warm: its tasks start together; remove `warm` or `gang`")
-    for name in ("read_only_inputs", "one_log", "warm", "cold"):
+    for name in ("read_only_inputs", "one_log", "warm", "cold", "unobserved"):
         if fields.pop(name, False):
             fields["env"] = {**fields.get("env", {}), f"MESON_{name.upper()}": "1"}
     return {"retries": 2, "resources": _DEFAULT_RESOURCES, **fields}

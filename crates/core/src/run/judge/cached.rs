@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Present, Subject, Verdict, Wish, Work, judge};
 use crate::definition::Step;
+use crate::run::name_key::NameKey;
 use crate::run::reads::Reads;
 use crate::run::record::RunHeader;
 use crate::run::result::{differing, digest};
@@ -59,7 +60,7 @@ impl Cached {
         let reads = reads.cloned().unwrap_or_else(Reads::unknown);
         Provenance {
             bundle: self.header.bundle.clone(),
-            parameters: self.parameters(&reads),
+            parameters: self.parameters(&reads, None),
             reads,
         }
     }
@@ -74,10 +75,10 @@ impl Cached {
             && reads.files.iter().all(is_covered)
     }
 
-    fn parameters(&self, reads: &Reads) -> BTreeMap<String, String> {
-        let read = self.header.params.iter().filter(|(name, _)| {
-            reads.parameters.contains(&Reads::variable_of(name)) && !self.ignored.contains(*name)
-        });
+    fn parameters(&self, reads: &Reads, key: Option<&NameKey>) -> BTreeMap<String, String> {
+        let all = self.header.params.iter();
+        let read =
+            all.filter(|(name, _)| reads.has_parameter(name, key) && !self.ignored.contains(*name));
         read.map(|(name, it)| (name.clone(), digest(&content_of(it))))
             .collect()
     }
@@ -101,7 +102,8 @@ impl Cached {
         // `cache = True` declares that the step has no effects.
         changes.undone = None;
         let then = provenance.map(|it| it.parameters.clone());
-        let differing = differing(&then.unwrap_or_default(), &self.parameters(reads));
+        let now = self.parameters(reads, present.key.as_ref());
+        let differing = differing(&then.unwrap_or_default(), &now);
         changes
             .inputs
             .extend(differing.iter().map(|name| format!("parameter {name}")));

@@ -4,25 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Changes, Verdict, Wish, Work, judge};
+use crate::run::name_key::{NameKey, Search, code_ending, shown};
 use crate::run::reads::{Paths, Reads};
 use crate::units::Timestamp;
 
-/// The endings of files with code, or with a list of packages. All others are data.
-const CODE: [&str; 13] = [
-    ".py",
-    ".R",
-    ".r",
-    ".sh",
-    ".jar",
-    ".scala",
-    ".so",
-    ".ipynb",
-    ".md",
-    ".whl",
-    ".lock",
-    "requirements.txt",
-    "pyproject.toml",
-];
 /// Clients add these to a bundle for Meson itself.
 const OWN: [&str; 2] = [".meson-calls/", ".meson-path"];
 
@@ -56,6 +41,7 @@ pub struct Present {
     pub stamps: BTreeMap<String, Stamp>,
     /// The end of the run that has done the work. It has not made any later change.
     pub ended_at: Option<Timestamp>,
+    pub key: Option<NameKey>,
 }
 
 /// The step whose record is compared.
@@ -73,7 +59,9 @@ impl Present {
         self.add_files(reads, subject, &mut changes);
         self.add_variables(reads, &mut changes);
         for (path, _) in reads.packages.iter().filter(|it| self.differs(it.0, it.1)) {
-            changes.code.push(format!("package {}", package_of(path)));
+            changes
+                .code
+                .push(format!("package {}", package_of(&shown(path))));
         }
         for (path, _) in reads.outside.iter().filter(|it| self.differs(it.0, it.1)) {
             // A checkpoint outlives a cleanup, after which an earlier step writes the file again.
@@ -87,7 +75,7 @@ impl Present {
                 Some(at) if at > self.ended_at? => "has changed since its run",
                 Some(_) => return None,
             };
-            Some(format!("it has written {path}, which {state}"))
+            Some(format!("it has written {}, which {state}", shown(path)))
         });
         changes
     }
@@ -132,11 +120,13 @@ impl Present {
         let is_module = |path: &str| path.ends_with(".py") || path.ends_with(".so");
         // Nothing reports the modules that an import has not found. The analysis of a function finds them.
         let imports = subject.is_analyzed.is_none() && opened.iter().any(is_module);
+        let search = Search::new(self.key.as_ref(), probed.iter());
+        let is_probed = |path: &str| search.finds(path, |it| probed.covers(it));
         for (path, change) in files.iter() {
             let counts = match change {
-                Change::Edited => opened.covers(path) || probed.names(path),
-                Change::Added => probed.covers(path) || (imports && is_module(path)),
-                Change::Removed => opened.covers(path) || probed.covers(path),
+                Change::Edited => opened.covers(path) || search.finds(path, |it| probed.names(it)),
+                Change::Added => is_probed(path) || (imports && is_module(path)),
+                Change::Removed => opened.covers(path) || is_probed(path),
             };
             let is_exempt = || {
                 OWN.iter().any(|it| path.starts_with(it))
@@ -155,13 +145,16 @@ impl Present {
             }
             return;
         };
+        let list = reads.variables.iter().map(String::as_str);
+        let search = Search::new(self.key.as_ref(), list);
         for name in differing {
+            let is_read = search.finds(name, |it| reads.variables.contains(it));
             let text = format!("environment variable {name}");
             match name.as_str() {
-                _ if !reads.variables.contains(name) && !reads.variables.contains(Reads::ALL) => {}
+                _ if !is_read && !reads.variables.contains(Reads::ALL) => {}
                 Reads::INTERPRETER => changes.code.push(format!("the interpreter {name}")),
                 "PATH" | "PYTHONPATH" => changes.code.push(text),
-                _ if reads.variables.contains(name) => changes.inputs.push(text),
+                _ if is_read => changes.inputs.push(text),
                 // A step that may read any variable must not lose its checkpoint in another terminal.
                 _ => changes.code.push(text),
             }
@@ -171,10 +164,10 @@ impl Present {
 
 fn add_file(changes: &mut Changes, path: &str) {
     let name = match path.ends_with('/') {
-        true => format!("folder {path}"),
-        false => format!("file {path}"),
+        true => format!("folder {}", shown(path)),
+        false => format!("file {}", shown(path)),
     };
-    match CODE.iter().any(|it| path.ends_with(it)) {
+    match code_ending(path).is_some() {
         true => changes.code.push(name),
         false => changes.inputs.push(name),
     }
@@ -221,6 +214,30 @@ mod tests {
             assert_eq!(changed(&reads, path, change), counts, "{path} {change:?}");
             assert!(changed(&Reads::unknown(), path, change));
         }
+    }
+
+    #[test]
+    fn hidden_name_counts_when_it_appears_or_its_key_is_gone() {
+        let [key, other] = [[1; 32], [2; 32]].map(NameKey::new);
+        let mut reads = Reads::default();
+        reads.probed.add(&key.hide("conf/local"));
+        reads.variables.insert(key.hide("RATE"));
+        let changes = |key: &NameKey, path: &str, variable: &str| {
+            let present = Present {
+                files: Some(Arc::new([(path.to_owned(), Change::Added)].into())),
+                variables: [(String::new(), [variable.to_owned()].into())].into(),
+                key: Some(key.clone()),
+                ..Present::default()
+            };
+            let subject = Subject {
+                work: Work::Result,
+                is_analyzed: None,
+            };
+            present.changes(&reads, &subject).inputs.len()
+        };
+        assert_eq!(changes(&key, "conf/local/a.ini", "RATE"), 2);
+        assert_eq!(changes(&key, "conf/other", "UNIT"), 0);
+        assert_eq!(changes(&other, "conf/other", "UNIT"), 2);
     }
 
     #[test]

@@ -253,7 +253,8 @@ impl Earlier {
                 scope: Scope::new(side.plan, side.records, side.at),
             };
             let step = side.plan.step(side.at.node)?;
-            Key::of(&resolver, step, header, has_code, &reads.parameters).ok()
+            let was_read = |name: &str| reads.has_parameter(name, self.present.key.as_ref());
+            Key::of(&resolver, step, header, has_code, &was_read).ok()
         };
         let with_variables = !is_observed || work == Work::Checkpoint;
         let mut changes = key(old, &self.header)?.changes(&key(new, header)?, with_variables);

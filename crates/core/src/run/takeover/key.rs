@@ -11,7 +11,6 @@ use crate::run::effect::LaunchKind;
 use crate::run::judge::Changes;
 use crate::run::launch::Resolver;
 use crate::run::origin::StepCode;
-use crate::run::reads::Reads;
 use crate::run::record::RunHeader;
 use crate::run::result::{differing, digest};
 use crate::run::reuse::content_of;
@@ -97,13 +96,13 @@ impl Key {
         }
     }
 
-    /// Without `has_code`, one of the two runs lacks [`RunHeader::code`] for the step. `read` has the parameters in its record.
+    /// Without `has_code`, one of the two runs lacks [`RunHeader::code`] for the step. `was_read` says whether its record has a parameter.
     pub(super) fn of(
         resolver: &Resolver<'_>,
         step: &Step,
         header: &RunHeader,
         has_code: bool,
-        read: &BTreeSet<String>,
+        was_read: &dyn Fn(&str) -> bool,
     ) -> Result<Self, EvalError> {
         let mut key = Self::default();
         let code = key.add_code(resolver.plan.definition(), step, header, has_code);
@@ -111,8 +110,7 @@ impl Key {
         for (name, value) in
             batches::params(resolver.plan, resolver.scope.place().1.node, header).iter()
         {
-            let is_read = named.is_none_or(|it| it.contains(name))
-                || read.contains(&Reads::variable_of(name));
+            let is_read = named.is_none_or(|it| it.contains(name)) || was_read(name);
             if step.kind.has_task() && is_read {
                 key.inputs
                     .insert(format!("parameter {name}"), digest(&content_of(value)));

@@ -214,7 +214,9 @@ impl StepActor {
         let place =
             place.map_err(|message| Failure::new(FailureClass::Step, message).retryable(false))?;
         let store = options.stores.as_ref().map(|it| it.of(&place.store));
+        let hides_names = node.peer_table().version() >= Some(ClusterVersion::HIDDEN_NAMES);
         let payload = TaskPayload {
+            name_key: hides_names.then(|| node.secret().name_key()),
             worker: self.worker_terms(&spec),
             bundle,
             coordinators: node.urls(Some(self.state.pool()), &place.residency),

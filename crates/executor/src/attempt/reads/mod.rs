@@ -1,7 +1,8 @@
 //! Observes what a step reads. [`opened`] sees the files of the project for any program, and [`python`] reads what Python reports.
 //!
-//! What neither can see makes the record wider. All functions block the thread.
+//! What neither can see makes the record wider. [`hiding`] keeps secrets out of it. All functions block the thread.
 
+pub mod hiding;
 mod opened;
 mod python;
 
@@ -10,11 +11,12 @@ use std::sync::Arc;
 
 use meson_core::ids::RunId;
 use meson_core::run::judge::Work;
+use meson_core::run::name_key::NameKey;
 use meson_core::run::reads::{Paths, Reads};
 use meson_core::units::Timestamp;
 
 pub use self::opened::Watcher;
-use self::python::Report;
+use self::python::{Entries, Report};
 use super::layout::Layout;
 
 /// What the executor knows about an attempt without observing it.
@@ -29,12 +31,15 @@ pub struct Setting {
     pub shell: Option<String>,
     /// Folders of Meson. Their files are inputs, or do not concern the step.
     pub own: Vec<PathBuf>,
+    pub key: Option<NameKey>,
+    pub has_secrets: bool,
 }
 
 /// The record of one process, which can run many attempts. A warm one may remember what it has read in any of them.
 #[derive(Debug, Default)]
 pub struct Observation {
     opened: opened::Opened,
+    entries: Entries,
     report: Report,
     of_checkpoints: Report,
     /// The run of the last attempt.
@@ -49,7 +54,9 @@ impl Observation {
 
     /// Returns whether [`Self::reads`] needs next to no time.
     pub fn is_unchanged(&self, layout: &Layout) -> bool {
-        self.report.is_current(&layout.reads()) && !self.report.has_own_changes()
+        self.entries.is_current(&layout.reads())
+            && self.report.is_current(&self.entries)
+            && !self.report.has_own_changes()
     }
 
     /// Returns whether an earlier attempt was of another run.
@@ -61,7 +68,7 @@ impl Observation {
     pub fn forget_if_outdated(&mut self, layout: &Layout) -> bool {
         let is_outdated = self.report.is_outdated();
         if is_outdated {
-            (self.report, self.of_checkpoints) = Default::default();
+            (self.entries, self.report, self.of_checkpoints) = Default::default();
             let _ = std::fs::write(layout.reads(), "");
         }
         is_outdated
@@ -73,7 +80,8 @@ impl Observation {
             Work::Result => &mut self.report,
             Work::Checkpoint => &mut self.of_checkpoints,
         };
-        report.update(&layout.reads(), setting, work);
+        self.entries.update(&layout.reads());
+        report.update(&self.entries, setting, work);
         let mut reads = report.reads(work);
         reads.files = self.opened.paths();
         if !(setting.is_python && report.has_begun) || setting.is_partial {
@@ -82,6 +90,7 @@ impl Observation {
         if setting.is_partial {
             reads.files = Paths::all();
         }
+        hiding::paths(&mut reads, setting, |it| self.opened.had(it));
         let Some(shell) = &setting.shell else {
             return Reads {
                 files: reads.files,

@@ -1,6 +1,6 @@
 //! Notes the files that any process opens in a folder, with inotify: <https://man7.org/linux/man-pages/man7/inotify.7.html>.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -25,9 +25,16 @@ pub struct Watcher {
 struct Folder {
     /// Its path in the project, with a final `/`. Empty for the root.
     path: String,
-    opened: Arc<Mutex<Paths>>,
+    project: Arc<Mutex<Project>>,
     /// Whether the kernel has reported anything for it.
     is_proven: bool,
+}
+
+#[derive(Debug, Default)]
+struct Project {
+    /// Its files and folders. Other names are the step's own: they differ between its attempts, and can contain a secret.
+    paths: HashSet<String>,
+    opened: Paths,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -86,12 +93,16 @@ impl Watcher {
                     .name
                     .filter(|_| !event.mask.contains(AddWatchFlags::IN_ISDIR))
                 {
-                    lock(&folder.opened).add(&format!("{}{}", folder.path, name.to_string_lossy()));
+                    let path = format!("{}{}", folder.path, name.to_string_lossy());
+                    let mut project = lock(&folder.project);
+                    if project.paths.contains(&path) {
+                        project.opened.add(&path);
+                    }
                 }
             }
         };
         for folder in folders.values().filter(|_| !is_complete) {
-            *lock(&folder.opened) = Paths::all();
+            lock(&folder.project).opened = Paths::all();
         }
     }
 }
@@ -101,9 +112,7 @@ impl Watcher {
 pub(super) struct Opened {
     watcher: Option<Arc<Watcher>>,
     watches: Vec<WatchDescriptor>,
-    paths: Arc<Mutex<Paths>>,
-    /// The names in the root of the project. Others are the step's own files, and differ between its attempts.
-    names: Paths,
+    project: Arc<Mutex<Project>>,
 }
 
 impl Opened {
@@ -112,7 +121,7 @@ impl Opened {
         self.stop();
         self.watcher = Some(Arc::clone(watcher));
         if self.add_watches(watcher, root).is_none() {
-            *lock(&self.paths) = Paths::all();
+            lock(&self.project).opened = Paths::all();
         }
     }
 
@@ -124,12 +133,12 @@ impl Opened {
                 .add_watch(&folder, USES | AddWatchFlags::IN_DONT_FOLLOW)
                 .ok()?;
             self.watches.push(watch);
-            let (opened, is_proven) = (Arc::clone(&self.paths), false);
+            let (project, is_proven) = (Arc::clone(&self.project), false);
             folders.insert(
                 watch,
                 Folder {
                     path: path.clone(),
-                    opened,
+                    project,
                     is_proven,
                 },
             );
@@ -137,9 +146,7 @@ impl Opened {
             for entry in fs::read_dir(folder).ok()? {
                 let entry = entry.ok()?;
                 let name = entry.file_name().to_string_lossy().into_owned();
-                if path.is_empty() {
-                    self.names.add(&name);
-                }
+                lock(&self.project).paths.insert(format!("{path}{name}"));
                 if entry.file_type().ok()?.is_dir() {
                     left.push(format!("{path}{name}/"));
                 }
@@ -156,12 +163,12 @@ impl Opened {
             return Paths::default();
         };
         watcher.drain();
-        let (mut own, all) = (Paths::default(), lock(&self.paths));
-        let of_project = all
-            .iter()
-            .filter(|it| it.is_empty() || self.names.covers(it));
-        of_project.for_each(|it| own.add(it));
-        own
+        lock(&self.project).opened.clone()
+    }
+
+    /// Returns whether the project had a file or folder before the step started.
+    pub(super) fn had(&self, path: &str) -> bool {
+        lock(&self.project).paths.contains(path)
     }
 
     fn stop(&mut self) {
@@ -172,7 +179,7 @@ impl Opened {
             let mut folders = lock(&watcher.folders);
             let is_own = folders
                 .get(&watch)
-                .is_some_and(|it| Arc::ptr_eq(&it.opened, &self.paths));
+                .is_some_and(|it| Arc::ptr_eq(&it.project, &self.project));
             if is_own && let Some(Some(inotify)) = watcher.inotify.get() {
                 folders.remove(&watch);
                 // It fails for a deleted folder.
@@ -211,7 +218,7 @@ mod tests {
     #[tokio::test]
     async fn files_of_any_program_are_noted() {
         let watcher = Arc::default();
-        assert_eq!(opened_by(&watcher, "cat a; ls d; echo >new"), ["a"]);
+        assert_eq!(opened_by(&watcher, "cat a; ls d; echo >new >d/new"), ["a"]);
         assert_eq!(opened_by(&watcher, "mv d e; cat e/c; mv b e"), ["b", "d/c"]);
         assert!(lock(&watcher.folders).is_empty());
     }

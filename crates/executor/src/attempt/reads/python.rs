@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use meson_core::run::judge::{Stamp, Work};
 use meson_core::run::reads::{MAX_ENTRIES, MAX_OUTSIDE, Reads};
-use meson_protocol::files::open_file;
+use meson_protocol::files::open_file_to_change;
 use meson_protocol::{shell, stamps};
 
 use super::Setting;
@@ -14,13 +15,46 @@ use super::Setting;
 /// A longer report counts as incomplete, and so does a missing one.
 const MAX_BYTES: u64 = 64 << 20;
 
+/// The content of the file. It has texts that the step has only tried, so it must not stay on the disk.
+#[derive(Debug, Default)]
+pub(super) struct Entries {
+    bytes: Vec<u8>,
+    has_gap: bool,
+}
+
+impl Entries {
+    pub(super) fn is_current(&self, file: &Path) -> bool {
+        let length = self.bytes.len() as u64;
+        file.metadata().is_ok_and(|it| it.len() == length)
+    }
+
+    /// Moves the new entries to memory.
+    pub(super) fn update(&mut self, file: &Path) {
+        self.has_gap |= !self.is_current(file) && self.take_rest(file).is_err();
+    }
+
+    /// Overwrites the entries with zeros. The file keeps its length, because a process may append to it at any time.
+    fn take_rest(&mut self, file: &Path) -> io::Result<()> {
+        let (mut file, start) = (open_file_to_change(file)?, self.bytes.len() as u64);
+        let length = file.metadata()?.len();
+        if !(start..=MAX_BYTES).contains(&length) {
+            file.set_len(0)?;
+            file.set_len(length)?;
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        file.seek(SeekFrom::Start(start))?;
+        let count = (&file).take(MAX_BYTES).read_to_end(&mut self.bytes)?;
+        file.write_all_at(&vec![0; count], start)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Report {
     reads: Reads,
     /// Whether a process has reported at all.
     pub(super) has_begun: bool,
-    /// The bytes that were read.
-    offset: u64,
+    /// The bytes of the entries that it has.
+    offset: usize,
     /// The entries of outside data that the step has changed itself.
     own: BTreeSet<String>,
     /// Its changes up to now.
@@ -28,18 +62,20 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn is_current(&self, file: &Path) -> bool {
-        file.metadata().is_ok_and(|it| it.len() == self.offset)
+    pub(super) fn is_current(&self, entries: &Entries) -> bool {
+        self.offset == entries.bytes.len()
     }
 
     /// Adds the new entries.
-    pub(super) fn update(&mut self, file: &Path, setting: &Setting, work: Work) {
-        if self.is_current(file) {
+    pub(super) fn update(&mut self, entries: &Entries, setting: &Setting, work: Work) {
+        if entries.has_gap {
+            return self.reads.add_unlisted_data();
+        }
+        if self.is_current(entries) {
             return;
         }
-        let Ok(text) = self.read_rest(file) else {
-            return self.reads.add_unlisted_data();
-        };
+        let text = String::from_utf8_lossy(&entries.bytes[self.offset..]);
+        self.offset = entries.bytes.len();
         let entries = text.split('\0').filter_map(|it| it.split_at_checked(1));
         let entries = Vec::from_iter(entries);
         let of_kind = |kinds: &str| {
@@ -84,16 +120,6 @@ impl Report {
                 self.reads.packages.entry(path.to_owned()).or_insert(stamp);
             }
         }
-    }
-
-    fn read_rest(&mut self, file: &Path) -> io::Result<String> {
-        let (mut file, mut bytes) = (open_file(file)?, Vec::new());
-        if !(self.offset..=MAX_BYTES).contains(&file.metadata()?.len()) {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        file.seek(SeekFrom::Start(self.offset))?;
-        self.offset += file.take(MAX_BYTES).read_to_end(&mut bytes)? as u64;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     fn add_outside(

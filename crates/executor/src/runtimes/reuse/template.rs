@@ -143,7 +143,8 @@ impl Reuse {
     /// Returns whether [`Self::fork`] is worth a try. A further attempt starts cold, in case the fork was the cause.
     pub fn may_fork(&self, payload: &TaskPayload) -> bool {
         let spec = &payload.spec;
-        let is_cold = spec.options.cold || self.keep.is_zero();
+        // A template is observed, and a process cannot remove an audit hook.
+        let is_cold = spec.options.cold || spec.options.unobserved || self.keep.is_zero();
         // A paused trial has not failed.
         let is_first = spec.task.attempt.0 <= 1 || spec.resumes_trial;
         Python::of(spec).is_some() && is_first && spec.hosts.len() <= 1 && !is_cold

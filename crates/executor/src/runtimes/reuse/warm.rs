@@ -70,7 +70,7 @@ impl Reuse {
         let versions: BTreeSet<_> = external.iter().map(|it| &it.digest).collect();
         let key = Key::of(&(
             "warm",
-            spec.options.one_log,
+            (spec.options.one_log, spec.options.unobserved),
             &spec.owner,
             code,
             settings,
