@@ -118,7 +118,7 @@ pub use status::{
 };
 pub use store::{
     CannotApply, ChangedKeys, Conversion, Converted, MAX_KEY_BYTES, OfflineReplicas, RecentChanges,
-    StateMachine, Transaction, check_directory,
+    StateMachine, Transaction, check_directory, read_backup,
 };
 pub use traffic::{Amount, MessageKind, TrafficStats};
 pub use view::View;

@@ -37,6 +37,7 @@ mod service;
 #[cfg(test)]
 mod stored_tests;
 
+pub use catalog::leaks::LeakSearch;
 pub use catalog::owners::OwnerChange;
 pub use cluster::recovery::{Remedy, Survey};
 pub use cluster::shape::{check_groups, check_members, losses};

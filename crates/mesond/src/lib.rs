@@ -5,6 +5,7 @@
 //!
 //! * [`dev`]: a coordinator with an embedded Mesos master. [`agent`]: its Mesos agents, which are child
 //!   processes of the same program.
+//! * [`find_secrets`]: searches a backup for readable secrets.
 //! * [`coordinator`]: creates, runs and stops a node. [`restore`]: creates the data of a new node from a
 //!   backup. [`check`]: tries a configuration. [`trial`]: runs a step for it.
 //! * [`recover`]: continues without a majority. [`takeover`]: prepares the store after a restore or a recovery.
@@ -31,6 +32,7 @@ mod coordinator;
 mod copy_store;
 mod dev;
 mod exit;
+mod find_secrets;
 mod folder;
 mod login_node;
 mod notes;
@@ -85,6 +87,8 @@ enum Command {
     },
     /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
     Restore(restore::Options),
+    /// Name the secrets that steps of release 0.5 have left readable in a backup. Prints no values.
+    FindSecrets(find_secrets::Options),
     /// Let shards continue on this stopped node, after their majority is lost for good.
     Recover(recover::Options),
     /// Make the cluster of this node the owner of its stores. It then deletes the files of other clusters there.
@@ -142,6 +146,7 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
             system::run(async move { check::run(&file.config, file.node, trial).await })
         }
         Command::Restore(options) => system::run(restore::run(options)),
+        Command::FindSecrets(options) => find_secrets::run(&options),
         Command::Recover(options) => system::run(recover::run(options)),
         Command::TakeStore(it) => {
             system::run(async move { claim::take(&it.config, it.node).await })

@@ -196,7 +196,7 @@ fn remove(folder: &Path) -> anyhow::Result<()> {
     std::fs::remove_dir_all(folder).with_context(|| format!("cannot remove {}", folder.display()))
 }
 
-fn read(folder: &Path) -> anyhow::Result<Manifest> {
+pub(crate) fn read(folder: &Path) -> anyhow::Result<Manifest> {
     let path = folder.join(MANIFEST);
     let text = std::fs::read(&path).with_context(|| {
         format!(

@@ -46,6 +46,18 @@ impl StateSnapshot {
     }
 }
 
+/// Passes each key and value in the file of a backup to `visit`. Blocks the thread.
+///
+/// # Errors
+/// The file cannot be read, or is damaged.
+pub fn read_backup(path: &Path, visit: &mut dyn FnMut(&[u8], &[u8])) -> io::Result<()> {
+    let read = snapshot::read(SnapshotFile::open(path)?.reader(), |key, value| {
+        visit(&key, &value);
+        Ok(())
+    });
+    read.map(drop)
+}
+
 /// Creates a data directory from backups. Each shard has one or more, which together contain its
 /// state. The newest one determines the index at which the shard's log continues.
 pub(crate) fn restore(

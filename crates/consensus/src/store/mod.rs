@@ -84,6 +84,7 @@ use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Readable};
 use tokio::{sync::watch, time::Instant};
 
+pub use self::backup::read_backup;
 pub use self::changes::{ChangedKeys, RecentChanges};
 pub use self::convert::{Conversion, Converted};
 pub(crate) use self::damage::Damage;

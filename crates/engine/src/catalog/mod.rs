@@ -12,6 +12,7 @@ pub(crate) mod artifacts;
 pub(crate) mod bundles;
 pub(crate) mod copies;
 pub(crate) mod groups;
+pub(crate) mod leaks;
 pub(crate) mod limits;
 pub(crate) mod news;
 pub(crate) mod outbox;

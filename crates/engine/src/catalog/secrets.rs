@@ -9,9 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use meson_certs::SealingKey;
 use meson_core::definition::{Definition, StepKind};
 use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
+use meson_protocol::token::ClusterSecret;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
@@ -22,6 +24,12 @@ use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call}
 
 /// Maximum number of secrets in a cluster.
 const MAX_SECRETS: usize = 4_096;
+/// The label for deriving the key from the cluster's secret. It must never change.
+const PURPOSE: &str = "secrets of steps";
+
+pub(crate) fn sealing_key(cluster: &ClusterSecret) -> SealingKey {
+    SealingKey::new(&cluster.derive(PURPOSE))
+}
 
 /// Everything about a secret except its value. The name of the entry is the name of the secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +48,7 @@ impl Entry for SecretEntry {
 /// The encrypted value of a secret, under the same name. Lists of secrets do not read it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct SealedEntry(Bytes);
+pub(crate) struct SealedEntry(pub(super) Bytes);
 
 impl Entry for SealedEntry {
     const TABLE: &'static str = "sealed/";

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use meson_certs::SealingKey;
 use meson_core::ids::TaskId;
 use meson_core::owner::Owner;
 use meson_protocol::api::SecretView;
@@ -11,7 +10,7 @@ use meson_protocol::token::Secret;
 
 use super::Engine;
 use crate::catalog::secrets::{
-    ListSecrets, PutSecret, ReadSealed, RemoveSecret, SecretEntry, describe,
+    ListSecrets, PutSecret, ReadSealed, RemoveSecret, SecretEntry, describe, sealing_key,
 };
 use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, check_name, similar};
@@ -25,8 +24,6 @@ const VALUE_BYTES: usize = 64 << 10;
 const VALUES_BYTES: usize = 128 << 10;
 /// Minimum length of a value, in characters. Masking a shorter one would destroy the logs.
 const MIN_CHARS: usize = 6;
-/// The label for deriving the key from the cluster's secret. It must never change.
-const PURPOSE: &str = "secrets of steps";
 
 impl Engine {
     /// Stores a secret, or replaces it. Only steps of `owner` get the value; empty: all steps. `by` is
@@ -44,7 +41,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         check_name(PutSecret::ACTION, name)?;
         check_value(value.expose())?;
-        let sealed = self.sealing_key().seal_named(name, value.expose());
+        let sealed = sealing_key(self.node.secret()).seal_named(name, value.expose());
         let sealed = sealed.map_err(|reason| EngineError::Internal {
             action: PutSecret::ACTION,
             reason: reason.to_owned(),
@@ -112,7 +109,7 @@ impl Engine {
         let call = ReadSealed { owner, names };
         let what = describe(&call.names);
         let sealed = self.node.read(&ShardKey::cluster(), call, &what).await?;
-        let key = self.sealing_key();
+        let key = sealing_key(self.node.secret());
         let mut bytes = 0;
         let mut values = BTreeMap::new();
         for (variable, name) in variables {
@@ -134,10 +131,6 @@ impl Engine {
             });
         }
         Ok(Some(TaskSecrets { variables: values }))
-    }
-
-    fn sealing_key(&self) -> SealingKey {
-        SealingKey::new(&self.node.secret().derive(PURPOSE))
     }
 }
 
