@@ -398,3 +398,84 @@ def test_future_and_integer_are_different_keys(flow):
         flow("\n        @workflow(dynamic=True)\n        def flow(): return len({0, same.start(1)})").local().result
         == 2
     )
+
+
+_FAILING = """
+        @step(retries=0)
+        async def fail_once(*names):
+            for name in names:
+                await started(name)
+            assert not is_first("fail")
+
+        @step(retries=0)
+        async def late():
+            is_first("late")
+            await started("go")
+            note("late")
+
+        async def nested():
+            await asyncio.wait_for(slow("cancelled"), 400)
+"""
+
+
+@pytest.mark.parametrize("head", ["async def flow(): return await main()", "def flow(): return asyncio.run(main())"])
+def test_failed_gather_keeps_the_results_of_other_steps(flow, head, tmp_path):
+    text = f"""
+        async def guarded():
+            try:
+                await late()
+            finally:
+                note("finally")
+
+        async def main():
+            task = asyncio.create_task(nested())
+            try:
+                return await asyncio.gather(guarded(), fail_once("late", "cancelled"))
+            finally:
+                task.cancel()
+
+        @workflow(dynamic=True)
+        {head}
+    """
+    run = flow(_FAILING + text).submit()
+    until(lambda: noted(tmp_path) and "300 seconds to finish" in run.logs())
+    assert noted(tmp_path) == ["cancelled"]
+    (tmp_path / "go").touch()
+    with pytest.raises(meson.RunFailed, match="AssertionError"), pytest.warns(UserWarning, match="to finish"):
+        run.wait(show=False)
+    assert noted(tmp_path) == ["cancelled", "late", "finally"]
+    with pytest.warns(UserWarning, match="to finish"):
+        assert retry(run).result == [None, None]
+    assert noted(tmp_path).count("late") == 1
+
+
+def test_time_after_a_failed_gather_ends_despite_a_replay(flow, tmp_path):
+    text = """
+        @workflow(dynamic=True)
+        async def flow():
+            from meson._dynamic import remote
+            is_replay = os.environ["MESON_ATTEMPT"] != "1"
+            remote._FINISH_WITHIN = 400 if is_replay else 1
+            if not is_replay:
+                remote.Remote.warn = lambda *_: lose_process()
+            await asyncio.gather(slow("stopped"), fail_once("stopped"))
+    """
+    with pytest.raises(meson.RunFailed, match="AssertionError"), pytest.warns(UserWarning, match="to finish"):
+        flow(_FAILING + text).submit().wait(200, show=False)
+    assert noted(tmp_path) == ["stopped"]
+
+
+def test_caught_failure_of_gather_stops_its_other_steps(flow, tmp_path):
+    text = """
+        async def main():
+            await asyncio.gather(slow("stopped"), fail_once("stopped"))
+
+        @workflow(dynamic=True)
+        def flow():
+            try:
+                asyncio.run(main())
+            except AssertionError:
+                same("caught")
+    """
+    flow(_FAILING + text).submit().wait(200, show=False)
+    assert noted(tmp_path) == ["stopped", "caught"]

@@ -38,6 +38,14 @@ def is_cleaning_up() -> bool:
     return any(_cleans_up(it.f_code, it.f_lineno) for it in _frames())
 
 
+def may_catch() -> bool:
+    """Returns whether a function on the stack is in a `try` block with `except`."""
+    own = (it for it in _frames() if not it.f_code.co_filename.startswith((PACKAGE, ASYNCIO)))
+    nodes = (node for it in own for node in source.on_line(it.f_code, it.f_lineno))
+    around = (pair for node in nodes for pair in source.around(node))
+    return any(getattr(outer, "handlers", ()) and child in getattr(outer, "body", ()) for outer, child in around)
+
+
 @cache
 def _cleans_up(code: CodeType, line: int) -> bool:
     if code.co_name in ("__exit__", "__aexit__"):

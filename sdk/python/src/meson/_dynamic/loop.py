@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .._runtime.failures import Cancelled
-from . import sites, tasks
+from . import guards, sites, tasks
 from .caller import Caller
 from .futures import Pending
 from .timeline import Expected, Timeline
@@ -18,6 +18,8 @@ from .timeline import Expected, Timeline
 _Events = list[tuple[selectors.SelectorKey, int]]
 # The year 9000, for `sleep(math.inf)`.
 _NEVER = 221_845_392_000
+# A cancellation reaches the steps of nested tasks within this many rounds of the loop.
+_CANCEL_ROUNDS = 8
 
 
 class _Selector(selectors.PollSelector):
@@ -36,10 +38,13 @@ class _Selector(selectors.PollSelector):
 
 
 class Loop(asyncio.SelectorEventLoop):
-    def __init__(self, caller: Caller, timeline: Timeline, flush: Callable[[], None]) -> None:
+    def __init__(
+        self, caller: Caller, timeline: Timeline, flush: Callable[[], None], let_finish: Callable[[set[int]], None]
+    ) -> None:
+        """`let_finish` gets the positions of the awaited calls when the function has failed."""
         super().__init__(selector := _Selector())
         selector.loop = self
-        self._caller, self._timeline, self._flush = caller, timeline, flush
+        self._caller, self._timeline, self._flush, self._let_finish = caller, timeline, flush, let_finish
         self._expected = Expected()
         # The events of timers, by the addresses of their handles.
         self._timers: dict[int, int] = {}
@@ -50,8 +55,22 @@ class Loop(asyncio.SelectorEventLoop):
         self.set_task_factory(tasks.create)
 
     def run_until_complete(self, future: Any) -> Any:
-        self._main = asyncio.ensure_future(future, loop=self)
-        return super().run_until_complete(self._main)
+        main = self._main = asyncio.ensure_future(future, loop=self)
+        try:
+            return super().run_until_complete(main)
+        except Exception:
+            # Next, `asyncio.run` cancels the other tasks, whose `finally` blocks must not run before their steps end.
+            if main.done() and not main.cancelled() and not guards.may_catch():
+                self._pass_on_cancellations()
+                if positions := {it for it in self._expected.reactions if it >= 0}:
+                    self._let_finish(positions)
+            raise
+
+    def _pass_on_cancellations(self) -> None:
+        for _ in range(_CANCEL_ROUNDS):
+            if any(it.is_stopping for it in tasks.in_order(self)):
+                self.call_soon(self.stop)
+                self.run_forever()
 
     def end_of(self, call: Pending) -> asyncio.Future[None]:
         ended = self.create_future()

@@ -53,6 +53,8 @@ if TYPE_CHECKING:
 
 # Seconds after its last recorded call at which a cancelled function is interrupted.
 _INTERRUPT = 2
+# Seconds for the awaited calls of a function that has failed.
+_FINISH_WITHIN = 300
 _CANCELLED = "a user has cancelled the run"
 _OLD_RULES = "the run began below cluster version 5; start a new run after `mesonctl cluster upgrade`"
 _REMEDY = (
@@ -279,7 +281,30 @@ class Remote(Caller):
             )
 
     def _new_loop(self) -> Loop:
-        return Loop(self, self._timeline, self._flush)
+        return Loop(self, self._timeline, self._flush, self._let_finish)
+
+    def _let_finish(self, positions: set[int]) -> None:
+        """Waits for the started calls of tasks, so that a retry has their results."""
+        if self.is_cancelled:
+            return
+        # A replay must get the same end, also after the function has freed its resources.
+        expected = Expected()
+        self._timeline.set_timer(expected, self.now() + _FINISH_WITHIN * 1000, 0, lambda: None)
+        end, _ = expected.first_timer() or (0, 0)
+        calls = [it for it in self._calls if it.position in positions and it.is_in_task]
+        for call in calls:
+            if call not in self._ids:
+                self._withdraw(call)
+        calls = [it for it in calls if not it.has_ended and it.position not in self._journal.withdrawn]
+        if calls and not self.awaits_cancellation:
+            self.save()
+            self.warn(
+                f"the function has failed; its other steps get {_FINISH_WITHIN} seconds to finish, so that a retry "
+                "keeps their results; to stop them now, cancel the run"
+            )
+            for call in calls:
+                while not call.has_ended and self.now() < end:
+                    self.wait_for_news(end)
 
     async def _before_start(self, site: Site) -> None:
         if self.awaits_cancellation and self._journal.cancelled_at == self.position:

@@ -28,6 +28,7 @@ class Task(asyncio.Task[Any]):
         self.number, self._is_awaited = next(_numbers), False
         # Whether the function has ended before it, and whether it has also never waited for it.
         self.is_left = self.is_abandoned = False
+        self.is_stopping = False
         super().__init__(coroutine, **options)
 
     def __hash__(self) -> int:
@@ -35,10 +36,13 @@ class Task(asyncio.Task[Any]):
 
     def add_done_callback(self, fn: Any, /, **options: Any) -> None:
         of_task = isinstance(getattr(fn, "__self__", None), asyncio.Task) or "Wakeup" in type(fn).__name__
-        self._is_awaited |= of_task or str(getattr(fn, "__module__", "")).startswith("asyncio.")
+        # Before Python 3.12, `wait_for` has a task of its own, and waits for it with a `partial`.
+        module = getattr(getattr(fn, "func", fn), "__module__", "")
+        self._is_awaited |= of_task or str(module).startswith("asyncio.")
         super().add_done_callback(fn, **options)
 
     def cancel(self, msg: Any = None) -> bool:
+        self.is_stopping = True
         self.is_left = not self.get_loop().is_running()
         self.is_abandoned = self.is_left and not self._is_awaited
         if (caller := context.caller()) and caller.unstarted and not self.is_abandoned:
