@@ -74,6 +74,7 @@ if TYPE_CHECKING:
         notify: Sequence[str] | Mapping[str, Sequence[str]]
         max_runs: int
         dynamic: bool
+        parameters: Literal["text", "objects"]
         resources: Mapping[str, object] | Setting
         files: Sequence[str | os.PathLike[str]]
         defaults: StepOptions
@@ -165,6 +166,12 @@ def _truth(name: str, value: object) -> bool:
     if not isinstance(value, bool):
         raise _wrong(name, value, "True or False")
     return value
+
+
+def _parameters(name: str, value: object) -> dict[str, Any]:
+    if value not in ("text", "objects"):
+        raise _wrong(name, value, '"text" or "objects"')
+    return {}
 
 
 def _mapping(name: str, value: object) -> dict[str, Any]:
@@ -349,6 +356,7 @@ _WORKFLOW: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "deadline": _single("deadline", _duration),
     "notify": _single("notify", _notify),
     "dynamic": _single("dynamic", _truth),
+    "parameters": _parameters,
     "resources": _single("resources", _resources),
     "files": _single("files", _paths),
     "defaults": _defaults,

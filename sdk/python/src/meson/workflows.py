@@ -45,6 +45,8 @@ class Workflow:
         self.name: str = given.get("name", function.__name__)
         self.defaults: dict[str, Any] = given.get("defaults") or {}
         self.is_dynamic = bool(given.get("dynamic"))
+        # What a string for a date, an enum or a path becomes: "text" or "objects". Empty: the workflow has not chosen.
+        self.parameters: str = given.get("parameters") or ""
         # The object that its module has, before `with_options`.
         self.decorated = self
         # An agent only imports the file of the function.
@@ -219,6 +221,8 @@ class Workflow:
         chosen = {name: value for name, value in run.items() if value}
         if bool(given.get("dynamic", self.is_dynamic)) != self.is_dynamic:
             raise MesonError("cannot change `dynamic` in with_options(): agents read it in the file; set it in @workflow")
+        if self.is_dynamic and (given.get("parameters", self.parameters) or "") != self.parameters:
+            raise MesonError("cannot change `parameters` of a dynamic workflow in with_options(): agents read it in the file; set it in @workflow")
         changed = Workflow(self.__wrapped__, {**self._given, **given}, {**self._run, **chosen})
         changed.decorated = self.decorated
         return changed

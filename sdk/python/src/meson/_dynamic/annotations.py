@@ -6,20 +6,31 @@ import ast
 import enum
 import inspect
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .. import MesonError
-from .._graph import parameters
+from .._graph import forms, parameters
+from .._values.forms import OBJECT
+
+if TYPE_CHECKING:
+    from ..workflows import Workflow
 
 
-def converted(function: Any, named: dict[str, Any]) -> dict[str, Any]:
+def converted(workflow: Workflow, named: dict[str, Any]) -> dict[str, Any]:
     """Returns the arguments of a workflow function."""
+    function = workflow.__wrapped__
     texts = {name: value for name, value in named.items() if type(value) is str}
     hints, signature = parameters.hints_of(function) if texts else {}, inspect.signature(function).parameters
     for name, text in texts.items():
+        if workflow.parameters == "text" and forms.has_objects(forms.of(hints.get(name, str), _tag)):
+            continue
         if parameters.is_parsed_on_agent(hint := hints.get(name, type(signature[name].default))):
             texts[name] = _parse(name, text, parameters.classes_of(hint))
     return {**named, **texts}
+
+
+def _tag(choice: object) -> object:
+    return {OBJECT: {}} if isinstance(choice, enum.Enum) else None
 
 
 def _parse(name: str, text: str, kinds: list[Any]) -> Any:

@@ -104,16 +104,15 @@ class Caller(ABC):
     @abstractmethod
     def _add_workflow(self, workflow: Workflow | str, params: dict[str, object], options: dict[str, Any]) -> Any: ...
 
-    def run(
-        self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any], is_exact: bool
-    ) -> Any:
+    def run(self, workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any], is_exact: bool) -> Any:
         """Calls the function, and waits for its calls. Returns its result as JSON; a graph needs it inexact."""
         thread, is_nested = self._thread[1], self._thread[1] in context.callers
+        function = workflow.__wrapped__
         self._state = State(function, self.warn)
         context.callers[thread], around = self, context.in_local_step.set(False)
         try:
             try:
-                result = self._result(function, positional, converted(function, named))
+                result = self._result(function, positional, converted(workflow, named))
                 self._files.is_exact = False
                 result = self._files.encode(
                     "result", dict(result) if type(result) is Outputs else result, "", exact=is_exact

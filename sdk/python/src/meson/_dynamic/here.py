@@ -63,7 +63,7 @@ class Here(Caller):
 
         def run() -> Any:
             self._thread = os.getpid(), threading.get_ident()
-            return self.run(self._workflow.__wrapped__, tuple(positional), named, is_exact)
+            return self.run(self._workflow, tuple(positional), named, is_exact)
 
         try:
             return event_loop.without_loop(run) if is_async(self._workflow) else run()

@@ -459,7 +459,7 @@ def run(workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) 
     tempfile.tempdir = tempfile.mkdtemp(dir=container.scratch())
     remote = Remote(workflow)
     try:
-        result = remote.run(workflow.__wrapped__, positional, named, catalog.FOR_GRAPH not in os.environ)
+        result = remote.run(workflow, positional, named, catalog.FOR_GRAPH not in os.environ)
     except (Cancelled, asyncio.CancelledError) as error:
         remote._wait_for_all()
         if remote.is_cancelled or isinstance(error, Cancelled):

@@ -1,6 +1,7 @@
 """Adds the declared types of parameters to a definition, unless the program uses a parameter as a string.
 
 Release 0.4 passed most annotated parameters as strings, and a program that parses them itself must keep working.
+The option `parameters` of a workflow replaces that guess. Do not extend the guess.
 """
 
 from __future__ import annotations
@@ -8,7 +9,6 @@ from __future__ import annotations
 import ast
 import enum
 import inspect
-import json
 from collections.abc import Collection, Iterator
 from typing import Any, Literal, get_args, get_origin
 
@@ -29,28 +29,35 @@ _PROGRAMS = {"Script", "command", "python", "r", "scala", "hive", "spark", "dock
 def add(recorded: flow.Recorded, uploads: Uploads, texts: Collection[str] | None) -> None:
     """`texts` names the parameters that get a string. `None`: any may."""
     function, is_dynamic = recorded.workflow.__wrapped__, recorded.workflow.is_dynamic
-    hints = parameters.hints_of(function)
+    hints, choice = parameters.hints_of(function), recorded.workflow.parameters
     for parameter, fields in recorded.parameters:
         name, hint = parameter.name, hints.get(parameter.name, Any)
         form = forms.of(hint, lambda it: uploads.encode("choice", it, "", exact=True))
-        if form in ("any", "string", fields["type"], {"list": "any"}):
+        is_object = forms.has_objects(form)
+        if form in ("any", "string", fields["type"], {"list": "any"}) or (is_object and choice == "text"):
             continue
         options = [it for it in forms.options_of(hint) if it is not type(None)] or [hint]
         kind = parameters.kind_of(options[0] if parameter.is_null and not options[1:] else hint)
         items = [it for argument in get_args(options[0]) for it in forms.options_of(argument)]
-        is_object = any(it in json.dumps(form) for it in ('"python"', "$python"))
         reader = _Reader(items if kind == "list" else options, is_object)
-        place = ""
-        if kind == "any" or (kind == "list" and not all(it in (str, int, float) for it in items)):
+        place, gets_text = "", texts is None or name in texts
+        if choice != "objects" and (
+            kind == "any" or (kind == "list" and not all(it in (str, int, float) for it in items))
+        ):
             place = next(reader.in_workflow(recorded, parameter, kind == "list"), "")
         if not place:
             fields["declared"] = {"name": forms.name_of(hint), "form": form}
-        elif (texts is None or name in texts) and not (
-            is_dynamic and kind == "any" and parameters.is_parsed_on_agent(hint)
-        ):
+            if gets_text and not choice and not is_dynamic and forms.has_date_or_enum(hint):
+                warn_user(
+                    f"a string for the parameter `{name}` becomes {forms.name_of(hint)}, which does not equal the "
+                    'string, and may print differently; write @workflow(parameters="objects") to confirm this, or '
+                    'parameters="text" to keep the string'
+                )
+        elif gets_text and not (is_dynamic and kind == "any" and parameters.is_parsed_on_agent(hint)):
             warn_user(
                 f"a string for the parameter `{name}` is not converted to {forms.name_of(hint)}, because the workflow "
-                f"may use it as a string{place}; annotate it as `str`, or change that line"
+                f'may use it as a string{place}; write @workflow(parameters="text") to confirm this, or '
+                'change that line and write parameters="objects"'
             )
 
 

@@ -54,6 +54,19 @@ def of(hint: Any, encode: Callable[[object], object], levels: int = 6) -> Form:
     )
 
 
+def has_objects(form: Form) -> bool:
+    """Returns whether a value of this form, or one of its items, can have a type that JSON lacks."""
+    return any(it in json.dumps(form) for it in ('"python"', OBJECT))
+
+
+def has_date_or_enum(hint: Any, levels: int = 6) -> bool:
+    kinds = [it if isinstance(it, type) else type(it) for it in options_of(hint) if not get_args(it)]
+    inner = [it for option in options_of(hint) for it in get_args(option)] if levels else []
+    return any(issubclass(it, (datetime.date, enum.Enum)) for it in kinds) or any(
+        has_date_or_enum(it, levels - 1) for it in inner
+    )
+
+
 def _of_option(hint: Any, encode: Callable[[object], object], levels: int) -> Form:
     kind, given = get_origin(hint) or hint, get_args(hint)
     if kind is Literal or isinstance(kind, enum.EnumMeta):

@@ -1,0 +1,80 @@
+"""What the strings for paths, dates and enums become."""
+
+import warnings
+from datetime import date
+from pathlib import Path
+
+import pytest
+from dynamic import load
+
+import meson
+
+_TYPES = """
+        import enum
+        from datetime import date, datetime
+        from typing import Optional
+
+        class Mode(enum.Enum):
+            FAST = "fast"
+"""
+kinds = pytest.mark.parametrize("is_dynamic", [False, True])
+
+
+@pytest.fixture
+def flow(cluster, monkeypatch, tmp_path):
+    monkeypatch.setenv("MESON_URL", cluster.url)
+    return lambda text: load(tmp_path, text)
+
+
+@kinds
+@pytest.mark.parametrize(
+    ("choice", "expected"),
+    [("text", ["str", "str", "str", "str", "int"]), ("objects", ["date", "Mode", "PosixPath", "date", "int"])],
+)
+def test_option_chooses_text_or_objects(flow, is_dynamic, choice, expected):
+    text = f"""
+        @step
+        def classes(day, mode, out, days, count):
+            if count > 3:
+                return out.endswith("x")
+            return [type(it).__name__ for it in (day, mode, out, days[0], count)]
+
+        @workflow(dynamic={is_dynamic}, parameters={choice!r})
+        def flow(day: date, mode: Mode, out: Path, days: list[date], count: Optional[int] = None):
+            return classes(day, mode, out, days, count)
+    """
+    given = {"day": "2026-12-01", "mode": "fast", "out": "/a", "days": "2026-12-01", "count": "3"}
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", UserWarning)
+        assert flow(_TYPES + text).local(**given).result == flow(_TYPES + text).submit(**given).result == expected
+
+
+@pytest.mark.parametrize(
+    ("hint", "given", "warns"),
+    [
+        ("date", "2026-12-01", True),
+        ("Optional[datetime]", "2026-12-01", True),
+        ("list[Mode]", "fast", True),
+        ("date", date(2026, 12, 1), False),
+        ("Path", "/a", False),
+        ("Path", Path("/no/such"), False),
+    ],
+)
+def test_graph_warns_if_text_becomes_a_date_or_enum(tmp_path, hint, given, warns):
+    text = f"""
+        @workflow
+        def flow(given: {hint}):
+            same(given)
+    """
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("ignore")
+        warnings.simplefilter("always", UserWarning)
+        load(tmp_path, _TYPES + text).compile(given=given)
+    assert ["`given` becomes" in str(it.message) for it in caught] == [True] * warns
+
+
+def test_wrong_choice_is_refused():
+    with pytest.raises(meson.MesonError, match='must be "text" or "objects"'):
+        meson.workflow(parameters="strings")(lambda: None)
+    with pytest.raises(meson.MesonError, match="cannot change `parameters`"):
+        meson.workflow(dynamic=True)(lambda: None).with_options(parameters="text")
