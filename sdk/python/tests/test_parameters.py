@@ -17,13 +17,79 @@ _TYPES = """
         class Mode(enum.Enum):
             FAST = "fast"
 """
+_SAVING = """
+        @step(retries=0)
+        def save(folder, name):
+            folder.mkdir(exist_ok=True)
+            (folder / name).write_text(name)
+            return folder
+
+        @step(retries=0)
+        def wrap(folder):
+            return {"folders": [folder]}
+
+        @step(retries=0)
+        def names(folder):
+            return sorted(os.listdir(folder))
+"""
 kinds = pytest.mark.parametrize("is_dynamic", [False, True])
+both = pytest.mark.parametrize("how", ["local", "submit"])
 
 
 @pytest.fixture
 def flow(cluster, monkeypatch, tmp_path):
     monkeypatch.setenv("MESON_URL", cluster.url)
     return lambda text: load(tmp_path, text)
+
+
+@kinds
+@both
+def test_path_from_a_string_stays_the_real_place(flow, is_dynamic, how, tmp_path):
+    text = f"""
+        @workflow(dynamic={is_dynamic})
+        def flow(out: Path):
+            return save(wrap(save(out, "first"))["folders"][0], "second")
+    """
+    out = tmp_path / "out"
+    assert getattr(flow(_SAVING + text), how)(out=str(out)).result == out
+    assert sorted(it.name for it in out.iterdir()) == ["first", "second"]
+
+
+def test_path_objects_and_relative_strings_travel_as_copies(flow, tmp_path):
+    text = """
+        @workflow
+        def flow(new: Path, relative: Path):
+            return names(save(save(new, "first"), "second")), names(save(relative, "only"))
+    """
+    new = tmp_path / "new"
+    assert flow(_SAVING + text).submit(new=new, relative="here").result == [["first", "second"], ["only"]]
+    assert [it.name for it in new.iterdir()] == ["first"]
+
+
+def test_artifacts_versions_and_batches_get_the_content(flow, tmp_path):
+    text = """
+        @step(produces=[meson.artifact("saved", "${{ run.id }}")])
+        def keep(folder):
+            return folder
+
+        @workflow
+        def flow(out: Path):
+            saved = save(out, "first")
+            meson.promote(saved, "place@best")
+            parts, kept = names.map(meson.batches(saved, 5)), keep(saved)
+            save(saved, "later")
+            return parts, names(kept)
+    """
+    run = flow(_SAVING + text).submit(out=str(tmp_path / "out"))
+    assert run.result == [[["first"]], ["first"]]
+    reader = """
+        @workflow
+        def flow():
+            return names(meson.alias("place@best"))
+    """
+    assert flow(_SAVING + reader).submit().result == ["first"]
+    with pytest.raises(meson.MesonError, match="whose content Meson has not stored"):
+        run.promote("place@other", step="save")
 
 
 @kinds

@@ -50,7 +50,12 @@ impl Form {
                 .map(|it| it.1.clone()),
             Self::OneOf(forms) => forms.iter().find_map(|it| it.read(text)),
             Self::Python(name, form) => {
-                Some(json!({"$python": {"type": name, "value": form.read(text)?}}))
+                let mut tag = json!({"type": name, "value": form.read(text)?});
+                // A step that returns this path passes on its name, and not a copy of its content.
+                if matches!(**form, Self::Path) && text.starts_with('/') {
+                    tag["is_place"] = true.into();
+                }
+                Some(json!({"$python": tag}))
             }
         }
     }

@@ -31,7 +31,7 @@ from .results import StepResult
 from .returned import chosen
 from .steps import RESULT
 from ._values.uploads import Uploads
-from .values import encode
+from .values import encode, with_content
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -377,6 +377,7 @@ class _Local:
             self._warnings += filter(None, [lost_changes(result)])
             try:
                 values = function.outputs(result, list(call.outputs), lambda name: False)
+                values.update({it["name"]: with_content(values[it["name"]]) for it in call.fields.get("produces", ())})
                 encoded = {name: encode(Encoder(name, self._files.new_path), name, it, function.is_exact) for name, it in values.items()}
             except MesonError as error:
                 raise MesonError(f"{step.__name__}(){call.place}: {error}") from None

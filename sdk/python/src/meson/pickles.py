@@ -21,7 +21,7 @@ from typing import IO, TYPE_CHECKING, Any
 
 from . import MesonError
 from ._values import namesakes, portable
-from ._values.forms import VERSION_PACKAGE, Unknown, is_a
+from ._values.forms import VERSION_PACKAGE, Unknown, is_a, is_place
 
 if TYPE_CHECKING:
     from ._values.encoding import Encoder
@@ -133,7 +133,7 @@ class Pickler(pickle.Pickler):
             return portable.reduce(value)
         if is_a(value, "polars", "LazyFrame") and _scans_own_files(value):
             return operator.methodcaller("lazy"), (value.collect(),)
-        number = self._file(os.fsdecode(value)) if isinstance(value, os.PathLike) else None
+        number = self._file(os.fsdecode(value)) if isinstance(value, os.PathLike) and not is_place(value) else None
         return NotImplemented if number is None else (_file, (number,))
 
 

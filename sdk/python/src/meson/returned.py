@@ -14,7 +14,7 @@ from typing import Any
 from . import MesonError
 from ._values import long
 from ._values.encoding import Encoder, content, decode, is_long
-from ._values.forms import FILE, PART, is_file
+from ._values.forms import FILE, PART, is_file, place_as_file
 from .values import of_step, writer
 
 NAME = "result"
@@ -58,7 +58,7 @@ def _main(inputs: dict[str, Any]) -> None:
     if inputs.get(AS_FILE):
         from ._shipping import versions
 
-        result = versions.store(NAME, result, os.getcwd(), writer.new_path)
+        result = versions.store(NAME, place_as_file(result), os.getcwd(), writer.new_path)
     writer.append(NAME, result, len(list(long.files_in(result))), long.depth(result))
 
 

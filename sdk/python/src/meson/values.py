@@ -19,7 +19,7 @@ import os
 from collections.abc import Iterator, Mapping
 
 from . import MesonError
-from ._values.forms import FILE, JSON, is_file
+from ._values.forms import FILE, JSON, is_file, is_place
 from ._values.encoding import Encoder
 
 TYPE_CHECKING = False
@@ -91,13 +91,18 @@ def encode(encoder: Encoder, name: str, value: object, exact: bool = False) -> A
         MesonError: Meson cannot store the value.
     """
     try:
-        if not exact and isinstance(value, os.PathLike) and hasattr(value, "exists") and not os.path.exists(value):
+        if not exact and isinstance(value, os.PathLike) and hasattr(value, "exists") and not is_place(value) and not os.path.exists(value):
             raise MesonError(f"there is no file {os.fspath(value)}; write it before the function returns")
         return encoder.encode(value, exact)
     except MesonError as error:
         raise MesonError(f"cannot store `{name}`: {error}") from None
     except RecursionError:
         raise MesonError(f"cannot store `{name}`: it is too deep; make it flat, or write it to a file") from None
+
+
+def with_content(value: Any) -> Any:
+    """Returns the value for an artifact, which has the content of a path even if a parameter has named it."""
+    return type(value)(value) if is_place(value) else value
 
 
 class Writer:
@@ -146,7 +151,7 @@ class Writer:
         from ._values import long
 
         encoder = Encoder(name, self.new_path)
-        encoded = encode(encoder, name, value, exact and not isinstance(value, os.PathLike))
+        encoded = encode(encoder, name, with_content(value), exact and not isinstance(value, os.PathLike))
         if isinstance(value, os.PathLike) and is_file(encoded):
             long.copy(encoded[FILE], target)
             return

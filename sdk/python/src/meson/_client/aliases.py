@@ -9,7 +9,7 @@ from typing import Any
 from .. import MesonError
 from .._shipping import versions
 from .._shipping.project import argv_of, steps_of
-from .._values.forms import JSON, PICKLE
+from .._values.forms import JSON, PICKLE, place_as_file
 from .._values.uploads import Uploads
 from ..client import ApiError, Client, path
 from ..files import _downloaded, _unpack, read_output
@@ -121,6 +121,12 @@ def _may_have_objects(stored: dict[str, Any], client: Client, run: dict[str, Any
 
 def _upload(client: Client, run: dict[str, Any], value: object) -> dict[str, Any]:
     """Stores a value with the code that its run had, in the regions of that run."""
+    # The run must not choose a file of this machine.
+    if place_as_file(value) is not value:
+        raise MesonError(
+            "cannot promote the result: it is the path in a parameter, whose content Meson has not stored; call "
+            "meson.promote() in the workflow, or return a new Path from the step"
+        )
     uploads = Uploads()
     root = uploads.new_path("bundle")
     if run.get("bundle"):

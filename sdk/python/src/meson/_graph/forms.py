@@ -17,7 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Literal, Union, get_args, get_origin
 
-from .._values.forms import OBJECT
+from .._values.forms import IS_PLACE, OBJECT
 
 Form = Any
 # No string can be converted to this type.
@@ -101,7 +101,8 @@ def read(form: Form, text: str) -> Any:
         return _read_plain(form, text)
     ((kind, inner),), word = form.items(), text.strip()
     if kind == "python":
-        return {OBJECT: {"type": inner[0], "value": read(inner[1], text)}}
+        place = {IS_PLACE: True} if inner[1] == "path" and text.startswith("/") else {}
+        return {OBJECT: {"type": inner[0], "value": read(inner[1], text), **place}}
     if kind == "dict" and word.startswith("{") and _json(word) is not None:
         parts = _written(word[1:-1])
         return {_json(key): _read_item(inner, it) for key, it in zip(parts[::2], parts[1::2])}

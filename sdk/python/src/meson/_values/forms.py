@@ -1,6 +1,13 @@
 """The special keys and the kinds of files in the JSON of a value. `encoding` explains them."""
 
+from __future__ import annotations
+
+import os
 import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 FILE, FLOAT, OBJECT = "$file", "$float", "$python"
 # Beside FILE: what a coordinator must know of the content, and a pointer to a part of the content.
@@ -13,6 +20,10 @@ JSON, TABLE, ARRAY, PICKLE = KINDS = ("value.json", "table.parquet", "array.npy"
 IN_FOLDER = "value.meson.json"
 # The names of the modules that a promoted value has brought begin with this. See `version_code`.
 VERSION_PACKAGE = "_meson_version_"
+# In the tag of a path that was the text of a parameter. See `Form::read` in crates/core/src/params/forms.rs.
+IS_PLACE = "is_place"
+# The objects for such tags, by their text. Meson passes them on as names, and never as copies.
+places: dict[str, object] = {}
 
 
 class Unknown:
@@ -23,6 +34,16 @@ class Unknown:
 
 def is_file(value: object) -> bool:
     return isinstance(value, dict) and isinstance(value.get(FILE), str) and value.keys() <= {FILE, OUTLINE, PART}
+
+
+def is_place(value: object) -> bool:
+    return isinstance(value, os.PathLike) and places.get(os.fspath(value)) is value
+
+
+def place_as_file(value: Any) -> Any:
+    """Returns JSON with a file in place of the tag of a place, for a step that needs its content."""
+    tag = value.get(OBJECT) if isinstance(value, dict) else None
+    return {FILE: tag["value"]} if isinstance(tag, dict) and tag.get(IS_PLACE) else value
 
 
 def is_a(value: object, module: str, name: str) -> bool:

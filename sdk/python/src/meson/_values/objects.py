@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from .. import MesonError, pickles
-from .forms import OBJECT, is_a, is_unicode
+from .forms import IS_PLACE, OBJECT, is_a, is_place, is_unicode, places
 
 if TYPE_CHECKING:
     from .encoding import Encoder
@@ -68,6 +68,8 @@ def _path(encoder: Encoder, value: Any, exact: bool) -> Any:
     if not isinstance(value, os.PathLike):
         return NO_VALUE
     path = os.fsdecode(value)
+    if is_place(value):
+        return {OBJECT: {"type": "path", "value": path, IS_PLACE: True}}
     if _travels(path) if exact else os.path.exists(path):
         return encoder.file(path)
     if type(value).__name__ in ("PosixPath", "WindowsPath") and is_unicode(path):
@@ -197,6 +199,9 @@ def restore(tag: dict[str, Any], fields: dict[str, Any]) -> object:
     form = tag["type"]
     if form == "versioned_pickle":
         return pickles.read_with_version(tag["value"])
+    if tag.get(IS_PLACE):
+        path = _READERS[form](tag["value"])
+        return places.setdefault(str(path), path)
     if form in _READERS:
         return _READERS[form](tag["value"])
     if form == "pickle":

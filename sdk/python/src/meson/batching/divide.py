@@ -11,7 +11,7 @@ from typing import Any
 from .. import MesonError
 from .._values import tables
 from .._values.encoding import Encoder, decode
-from .._values.forms import FILE, LISTS, OUTLINE, TABLE, is_file
+from .._values.forms import FILE, LISTS, OUTLINE, TABLE, is_file, place_as_file
 from .._values.long import to_text
 from . import folders, kinds, lists, parquet, texts
 from .kinds import Content, NewPath, Reading
@@ -42,7 +42,7 @@ def divide(items: Any, size: Any, reading: Reading, new_path: NewPath) -> Iterat
     # R and expressions have whole numbers like 1000.0.
     size = check_size(int(size) if isinstance(size, float) and size.is_integer() else size)
     reading.check()
-    source = kinds.inspect(items, reading.format, new_path)
+    source = kinds.inspect(place_as_file(items), reading.format, new_path)
     for number, batch in enumerate(_batches(source, min(size, _MAX_SIZE), reading, new_path)):
         _expect(number * size + 1, size)
         yield batch
