@@ -57,12 +57,18 @@ impl Resources {
         stated: false,
     };
 
-    /// Returns the most that a container may use. An async step without a request reserves less than it needs to start.
+    /// Returns whether these are the amounts of an async step without a request. It reserves less than it needs to start.
+    #[must_use]
+    pub fn is_for_waiting(&self) -> bool {
+        !self.stated && (1..Self::DEFAULT.cpus.0).contains(&self.cpus.0)
+    }
+
+    /// Returns the most that a container may use.
     #[must_use]
     pub fn cpu_limit(&self) -> MilliCpus {
-        match self.stated || self.cpus.0 == 0 {
-            true => self.cpus,
-            false => self.cpus.max(Self::DEFAULT.cpus),
+        match self.is_for_waiting() {
+            true => Self::DEFAULT.cpus,
+            false => self.cpus,
         }
     }
 

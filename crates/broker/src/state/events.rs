@@ -102,7 +102,7 @@ impl Broker {
         };
         known.last_message = sequence;
         if let TaskSignal::Usage(usage) = &signal {
-            known.peak_rss_bytes = known.peak_rss_bytes.max(usage.peak_rss_bytes);
+            self.note_usage(&task, usage);
         }
         out.push(Output::Signal(task, signal));
     }

@@ -15,6 +15,7 @@
 //! | `gang` | attempts of several tasks, which are placed and launched together |
 //! | `workers` | tasks that run several attempts |
 //! | `displacement` | stops preemptible tasks for requests with a higher priority |
+//! | `async_steps` | starts async steps by their measured use |
 //! | `threads` | divides the idle cores of one machine |
 //! | `manager_queue` | launched tasks that wait in the queue of their resource manager |
 //! | `launch_failures` | decides whether a failed launch counts for its step |
@@ -27,6 +28,7 @@
 //! particular resource manager.
 
 mod agents;
+mod async_steps;
 mod circuit_breaker;
 mod displacement;
 mod events;
@@ -112,6 +114,7 @@ pub struct Broker {
     /// Resources that the tasks of each owner hold.
     held: BTreeMap<String, Resources>,
     thread_shares: threads::ThreadShares,
+    async_steps: async_steps::AsyncSteps,
     reconciler: Reconciler,
     /// Updates that were sent to step actors and are not acknowledged yet. If a step actor ends before it has
     /// committed one, the next step actor gets it from here. The agent would repeat it only after 10 s or more.
@@ -153,6 +156,7 @@ impl Broker {
             displacements: Displacements::default(),
             held: BTreeMap::new(),
             thread_shares: BTreeMap::new(),
+            async_steps: async_steps::AsyncSteps::default(),
             reconciler: Reconciler::default(),
             unacknowledged: BTreeMap::new(),
             recent: RecentAcknowledgements::default(),
@@ -290,7 +294,8 @@ impl Broker {
             let agents = role.agents.present().count();
             role.queue.explain(task, connected, agents, now)
         })?;
-        let closed = self.explain_closed(task);
+        let mut closed = self.explain_closed(task);
+        closed.extend(self.explain_async(task));
         if !closed.is_empty() {
             // The broker has released the capacity of these agents itself.
             waiting.reasons.retain(|it| it.code != "no_offers");

@@ -74,10 +74,21 @@ impl Broker {
         let (terms, policy) = (&self.settings.owners, self.settings.policy);
         role.queue.has_unknown_agents = role.agents.have_unknown_size();
         role.queue.gone_agents = role.agents.find_gone(self.exclusive, now);
+        self.tasks.reindex();
+        let (mut async_room, crowded) = self.async_room(name, &offers).unzip();
+        let Some(role) = self.roles.get_mut(name) else {
+            return;
+        };
+        role.queue.crowded = crowded.unwrap_or_default();
         let matched = role.queue.place(&offers, &self.held, terms, policy, now);
+        let (tasks_before, mut is_crowded) = (self.tasks.len(), false);
         let mut missing: BTreeMap<usize, Resources> = BTreeMap::new();
         for placed in matched {
-            if self.takes_claimed_room(&placed, &offers) {
+            let lacks_room = async_room
+                .as_mut()
+                .is_some_and(|it| !it.take(&placed, &self.async_steps));
+            is_crowded |= lacks_room;
+            if lacks_room || self.takes_claimed_room(&placed, &offers) {
                 if let Some(role) = self.roles.get_mut(name) {
                     role.queue.add(placed.task, placed.request);
                 }
@@ -126,6 +137,13 @@ impl Broker {
         }
         for (offer, missing) in missing {
             self.make_room(name, offers[offer].agent.id(), missing, now, out);
+        }
+        // The async steps that have returned may fit on other agents, and other requests in their room.
+        if is_crowded
+            && self.tasks.len() > tasks_before
+            && let Some(role) = self.roles.get_mut(name)
+        {
+            role.queue.match_again();
         }
     }
 

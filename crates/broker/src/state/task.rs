@@ -1,9 +1,10 @@
 //! A task that has left the queue, or that another broker has launched.
 
 use meson_core::ids::TaskId;
-use meson_core::resources::Resources;
+use meson_core::resources::{MilliCpus, Resources};
 use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
+use meson_protocol::task::Usage;
 
 use super::queue::QueuedRequest;
 use crate::manager::TaskUpdate;
@@ -58,6 +59,9 @@ pub(super) struct TrackedTask {
     /// The container that it runs in, once that is known.
     pub(super) container: Option<String>,
     pub(super) peak_rss_bytes: u64,
+    /// The last report of an async step, and the processors that it needs after its second one.
+    pub(super) usage: Option<Box<Usage>>,
+    pub(super) cpus: Option<MilliCpus>,
     /// Another task in its container used too much memory, so that both end.
     pub(super) bystander: bool,
     /// Number of the newest executor message. Older ones are ignored.
@@ -140,6 +144,8 @@ impl TrackedTask {
             excluded: Vec::new(),
             early_result: None,
             peak_rss_bytes: 0,
+            usage: None,
+            cpus: None,
             bystander: false,
             last_message: 0,
             kept_updates: Vec::new(),

@@ -18,6 +18,8 @@ pub(super) struct Tasks {
     holds: DueTimes,
     kills: DueTimes,
     checks: DueTimes,
+    /// The attempts of async steps without a request.
+    asynchronous: BTreeSet<TaskId>,
 }
 
 /// The earliest first.
@@ -40,6 +42,7 @@ impl Tasks {
 
     pub(super) fn remove(&mut self, id: &TaskId) -> Option<TrackedTask> {
         let task = self.all.remove(id)?;
+        self.asynchronous.remove(id);
         if let Some((times, at)) = task.indexed.map(|due| self.times(due)) {
             times.remove(&(at, id.clone()));
         }
@@ -74,6 +77,9 @@ impl Tasks {
             let Some(task) = self.all.get_mut(&id) else {
                 continue;
             };
+            if task.resources.is_for_waiting() && !self.asynchronous.contains(&id) {
+                self.asynchronous.insert(id.clone());
+            }
             let after = task.due();
             let before = std::mem::replace(&mut task.indexed, after);
             if before == after {
@@ -94,6 +100,12 @@ impl Tasks {
             Due::Kill(at) => (&mut self.kills, at),
             Due::Check(at) => (&mut self.checks, at),
         }
+    }
+
+    /// Returns the attempts of async steps without a request. The index must be up to date.
+    pub(super) fn of_async_steps(&self) -> impl Iterator<Item = (&TaskId, &TrackedTask)> {
+        let ids = self.asynchronous.iter();
+        ids.filter_map(|id| self.all.get_key_value(id))
     }
 
     /// Returns placed tasks with an expired hold.

@@ -274,7 +274,7 @@ impl Broker {
         }
     }
 
-    /// Remembers how long a task took, for other tasks of its step.
+    /// Remembers how long a task took and what it used, for other tasks of its step.
     fn note_outcome(&mut self, task: &TaskId, state: &AttemptState, now: Timestamp) {
         let Some(known) = self.tasks.get(task) else {
             return;
@@ -283,8 +283,9 @@ impl Broker {
         let Some(role) = self.roles.get_mut(role) else {
             return;
         };
-        if matches!(state, AttemptState::Finished { .. }) {
+        if let AttemptState::Finished { data } = state {
             role.queue.finished(task, now);
+            self.note_success(task, data);
         }
     }
 }

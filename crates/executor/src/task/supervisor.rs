@@ -11,6 +11,10 @@ use crate::process::usage::SAMPLE_EVERY;
 
 /// The pause between two events with the resource usage of an attempt.
 const USAGE_EVERY: Duration = Duration::from_secs(5);
+/// The pause between two looks at the usage of an async step. The broker starts further ones by its reports.
+const ASYNC_USAGE_EVERY: Duration = Duration::from_millis(500);
+/// An async step is reported at this many looks after its start, and after its memory has grown.
+const ASYNC_REPORTS: u32 = 3;
 /// The times of the first two samples after the start. They measure processes that end before the regular samples.
 const EARLY_SAMPLES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(60)];
 
@@ -63,11 +67,15 @@ impl<'a> Supervisor<'a> {
         process: &mut impl Supervised,
         done: impl Future<Output = T>,
     ) -> Result<T, EndCause> {
-        let [mut report_usage, mut check_memory] = [USAGE_EVERY, SAMPLE_EVERY].map(|pause| {
+        let pauses = [USAGE_EVERY, ASYNC_USAGE_EVERY, SAMPLE_EVERY];
+        let [mut report_usage, mut look_at_async, mut check_memory] = pauses.map(|pause| {
             let mut ticks = interval_at(Instant::now() + pause, pause);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             ticks
         });
+        let is_async = self.attempt.payload.spec.resources.is_for_waiting()
+            && !self.attempt.context.settings.is_job;
+        let (mut reports_left, mut peak_mib) = (ASYNC_REPORTS, 0);
         let limit = wait_for(self.time_left());
         let mut early_samples = EARLY_SAMPLES.into_iter();
         let early_sample = wait_for(early_samples.next());
@@ -89,6 +97,18 @@ impl<'a> Supervisor<'a> {
                     return Err(EndCause::TimedOut);
                 }
                 _ = report_usage.tick() => self.attempt.events.usage(process.usage(self.elapsed())),
+                _ = look_at_async.tick(), if is_async => {
+                    process.sample().await;
+                    let usage = process.usage(self.elapsed());
+                    if usage.peak_rss_bytes >> 20 > peak_mib {
+                        (reports_left, peak_mib) = (ASYNC_REPORTS, usage.peak_rss_bytes >> 20);
+                    }
+                    if let Some(left) = reports_left.checked_sub(1) {
+                        reports_left = left;
+                        self.attempt.events.usage(usage);
+                        report_usage.reset_after(USAGE_EVERY);
+                    }
+                }
                 _ = check_memory.tick(), if process.is_watched() => {
                     if let Some(used) = process.excess_memory().await {
                         process.terminate(Duration::ZERO, self.stop).await;

@@ -49,8 +49,9 @@ pub async fn run(
         context,
         broker,
         stop,
+        events: events.clone(),
     };
-    let outcome = Box::pin(worker.run(&mut payload, &events)).await;
+    let outcome = Box::pin(worker.run(&mut payload)).await;
     events.ended(outcome).await;
     payload
 }
@@ -60,6 +61,8 @@ struct Worker {
     leftovers: Option<Leftovers>,
     broker: Broker,
     stop: StopSignal,
+    /// Those of the task.
+    events: EventSender,
 }
 
 /// The end of an attempt in a worker.
@@ -82,8 +85,8 @@ impl Ended {
 
 impl Worker {
     /// Runs one attempt after the other. `payload` is always the description of the last one.
-    async fn run(&mut self, payload: &mut TaskPayload, events: &EventSender) -> Outcome {
-        let mut last = self.attempt(payload, Some(events)).await;
+    async fn run(&mut self, payload: &mut TaskPayload) -> Outcome {
+        let mut last = self.attempt(payload, true).await;
         while let Some(result) = last.success().filter(|_| self.may_stay()) {
             let answer = tokio::select! {
                 answer = self.broker.next(payload.spec.task.clone(), result, last.micros) => answer,
@@ -158,14 +161,15 @@ impl Worker {
             leftovers.delete(&payload.spec, &next.spec).await;
         }
         *payload = next;
-        let mut ended = self.attempt(payload, None).await;
+        let mut ended = self.attempt(payload, false).await;
         ended.outcome.result().attempt = Some(payload.spec.task.clone());
         ended
     }
 
-    async fn attempt(&mut self, payload: &TaskPayload, events: Option<&EventSender>) -> Ended {
+    async fn attempt(&mut self, payload: &TaskPayload, is_first: bool) -> Ended {
         let start = Instant::now();
-        let (outcome, is_stopped) = attempt(&self.context, payload, &mut self.stop, events).await;
+        let (stop, events) = (&mut self.stop, &self.events);
+        let (outcome, is_stopped) = attempt(&self.context, payload, stop, events, is_first).await;
         let micros = start.elapsed().as_micros() as u64;
         Ended {
             outcome,
@@ -177,12 +181,14 @@ impl Worker {
 
 /// Runs one attempt. Returns its outcome, and whether a stop was requested.
 ///
-/// `events` belong to the task, so only the first attempt has them. The others send their progress to a coordinator.
+/// `events` belong to the task, so only the first attempt uses them. The others send their progress to a coordinator,
+/// unless the broker needs it to start more async steps.
 async fn attempt(
     context: &Arc<Context>,
     payload: &TaskPayload,
     stop: &mut StopSignal,
-    events: Option<&EventSender>,
+    events: &EventSender,
+    is_first: bool,
 ) -> (Outcome, bool) {
     let (sender, mut received) = mpsc::channel(EVENT_QUEUE);
     let (stop_attempt, signal) = StopSignal::new();
@@ -191,6 +197,7 @@ async fn attempt(
     // It deletes the files of the attempt after its last event.
     tokio::spawn(task::run(context.clone(), payload_of_run, signal, sender));
     let mut messages = None;
+    let is_for_broker = payload.spec.resources.is_for_waiting() && !context.settings.is_job;
     loop {
         let event = tokio::select! {
             event = received.recv() => event.map(|(_, event)| event),
@@ -199,14 +206,17 @@ async fn attempt(
                 continue;
             }
         };
-        match (event, events) {
+        match (event, is_first) {
             (None, _) => return (Outcome::panicked(), true),
             (Some(TaskEvent::Ended(outcome)), _) => {
                 return (outcome, stop_attempt.borrow().is_some());
             }
-            (Some(event), Some(events)) => events.send(event).await,
-            (Some(TaskEvent::Started(_)), None) => {}
-            (Some(TaskEvent::Message(message)), None) => {
+            (Some(event), true) => events.send(event).await,
+            (Some(event @ TaskEvent::Message(_)), false) if is_for_broker => {
+                events.send(event).await
+            }
+            (Some(TaskEvent::Started(_)), false) => {}
+            (Some(TaskEvent::Message(message)), false) => {
                 let connect = || messages::sender(&context.http, payload);
                 if let Some(to) = messages.get_or_insert_with(connect) {
                     let _ = to.try_send(message);

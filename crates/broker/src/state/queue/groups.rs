@@ -59,6 +59,12 @@ impl Groups {
         group.first().map(|(_, task)| task)
     }
 
+    /// Returns the oldest task of each group, with its resources.
+    pub(super) fn oldest(&self) -> impl Iterator<Item = (&TaskId, &Resources)> {
+        let groups = self.0.iter();
+        groups.filter_map(|(key, group)| Some((&group.first()?.1, &key.shape.resources)))
+    }
+
     /// Returns the `most` oldest tasks of each group with a priority above `priority`.
     pub(super) fn above(&self, priority: i32, most: usize) -> impl Iterator<Item = &TaskId> {
         let higher = self

@@ -282,9 +282,13 @@ impl Queue {
     /// Returns the class of a request. The step matters if its tasks are spread over agents.
     fn class_key(&self, task: &TaskId, request: &QueuedRequest) -> ClassKey {
         let step_matters = request.shape.spread.is_some();
+        let step = || (task.run.clone(), task.step.clone());
+        let is_async = request.shape.resources.is_for_waiting();
+        let crowded = is_async.then(|| self.crowded.get(&step())).flatten();
         ClassKey {
             shape: request.shape.clone(),
-            step: step_matters.then(|| (task.run.clone(), task.step.clone())),
+            step: step_matters.then(step),
+            crowded: crowded.cloned().unwrap_or_default(),
             access: self.faults.access(&request.owner, task),
         }
     }
@@ -299,6 +303,7 @@ impl Queue {
                 shape: key.shape.clone(),
                 refused: self.refused.contains(key),
                 has_displaced: self.displacing.contains(&key.shape),
+                excluded: key.crowded.clone(),
                 ..Class::default()
             };
             if let Some(reserved) = self.reserved.get(key) {

@@ -71,6 +71,9 @@ impl From<&QueuedRequest> for Allocation {
     }
 }
 
+/// For async steps of runs, the indexes of the offers on which they have no room.
+pub(super) type CrowdedOffers = BTreeMap<(RunId, String), Vec<usize>>;
+
 /// All requests of a role that have no place yet.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
@@ -90,6 +93,7 @@ pub(super) struct Queue {
     pub(super) has_unknown_agents: bool,
     /// Agents for which a step does not wait after a failed launch.
     pub(super) gone_agents: BTreeSet<String>,
+    pub(super) crowded: CrowdedOffers,
     last_matching: Option<LastMatching>,
     /// Agents on which room is reserved, by class.
     reserved: HashMap<ClassKey, Vec<String>>,
@@ -109,6 +113,8 @@ struct ClassKey {
     step: Option<(RunId, String)>,
     /// The agents with a fault that concerns the requests.
     access: BTreeMap<String, Access>,
+    /// See [`CrowdedOffers`].
+    crowded: Vec<usize>,
 }
 
 impl Queue {
@@ -186,6 +192,17 @@ impl Queue {
     /// Returns whether the last matching has not looked at all requests. Capacity must be kept for the next one.
     pub(super) fn is_unfinished(&self) -> bool {
         self.unfinished && !self.requests.is_empty()
+    }
+
+    /// Keeps the capacity for another matching, which follows at once.
+    pub(super) fn match_again(&mut self) {
+        self.unfinished = true;
+    }
+
+    /// Returns a task and the reservation of each async step without a request.
+    pub(super) fn async_steps(&self) -> Vec<(&TaskId, &Resources)> {
+        let oldest = self.groups.oldest();
+        oldest.filter(|(_, it)| it.is_for_waiting()).collect()
     }
 
     /// Returns whether room is reserved on this agent for a long-waiting request.

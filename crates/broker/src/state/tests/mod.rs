@@ -2,6 +2,7 @@
 
 mod adoption;
 mod agents;
+mod async_steps;
 mod backlogs;
 mod displacement;
 mod gangs;
