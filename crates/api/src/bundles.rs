@@ -135,7 +135,7 @@ pub(crate) async fn check(
     workflow: Option<&str>,
 ) -> Result<(), Refusal> {
     check_access(state, caller, sight, digest, workflow).await?;
-    match Box::pin(state.engine.bundle(digest)).await {
+    match state.engine.bundle(digest).await {
         Ok(bundle) if Index::begins(&bundle) => projects::find(state, &bundle).await.map(drop),
         // The engine reports a missing bundle after the mistakes in the definition.
         Ok(_) | Err(EngineError::BundleNotFound { .. }) => Ok(()),

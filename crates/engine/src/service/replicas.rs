@@ -13,7 +13,7 @@ impl Engine {
     /// leaves service.
     #[boxed]
     pub async fn verify(&self) -> Verification {
-        Box::pin(self.verifier.verify()).await
+        self.verifier.verify().await
     }
 
     /// Returns the state of all replicas on this node, without a request to other nodes. With

@@ -91,7 +91,7 @@ impl Engine {
         };
         let Json(mut progress) = self.node.call(&ShardKey::run(run), call).await?;
         if progress.limited_by.is_none() && progress.waiting() > 0 {
-            let explanation = timeout(WAIT, Box::pin(self.explain(run, step, None))).await;
+            let explanation = timeout(WAIT, self.explain(run, step, None)).await;
             progress.limited_by = explanation.ok().and_then(Result::ok).map(why_waiting);
         }
         Ok(progress)
