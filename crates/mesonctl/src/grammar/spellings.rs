@@ -63,6 +63,7 @@ pub(super) fn usual(program: &Command, words: &[OsString]) -> Option<Vec<OsStrin
     let takes_run = program
         .find_subcommand(verb)
         .is_some_and(|it| it.get_positionals().any(|it| it.get_id() == "run"));
+    let has_only_flags = (1..words.len()).all(|at| word(at).is_none());
     let (replaced, usual) = match (noun, verb) {
         ("run" | "runs", "list" | "ls") => (2, vec!["runs"]),
         ("run" | "runs", "watch") => (2, vec!["status", "--watch"]),
@@ -75,7 +76,7 @@ pub(super) fn usual(program: &Command, words: &[OsString]) -> Option<Vec<OsStrin
         ("approvals", "list" | "ls") => (2, vec!["approvals"]),
         ("approvals", "approve" | "reject") => (1, vec![]),
         ("list" | "ls", "") => (1, vec!["runs"]),
-        ("status" | "logs" | "metrics", "") if words.len() == 1 => (1, vec![noun, "last"]),
+        ("status" | "logs" | "metrics", "") if has_only_flags => (1, vec![noun, "last"]),
         ("watch", _) => (1, vec!["status", "--watch"]),
         ("promote", _) => match word(2).filter(|it| it.contains('@') && !verb.is_empty()) {
             Some(alias) => (3, vec!["alias", "set", alias, verb]),

@@ -54,6 +54,8 @@ fn guessed_spellings_mean_the_usual_ones() {
         ("status last --follow", "status last --watch"),
         ("logs last --wait", "logs last --follow"),
         ("status", "status last"),
+        ("status --json", "status last --json"),
+        ("logs --follow", "logs last --follow"),
         ("workflow list", "workflows"),
         ("workflows view a", "workflow show a"),
         ("workflow run a --watch", "run a --wait"),
