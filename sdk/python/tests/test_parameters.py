@@ -5,7 +5,7 @@ from datetime import date
 from pathlib import Path
 
 import pytest
-from dynamic import load
+from dynamic import load, noted
 
 import meson
 
@@ -53,6 +53,33 @@ def test_path_from_a_string_stays_the_real_place(flow, is_dynamic, how, tmp_path
     out = tmp_path / "out"
     assert getattr(flow(_SAVING + text), how)(out=str(out)).result == out
     assert sorted(it.name for it in out.iterdir()) == ["first", "second"]
+
+
+@kinds
+@pytest.mark.parametrize("held", ["out", "types.SimpleNamespace(out=out)"])
+def test_cached_step_notices_new_content_of_a_returned_place(flow, is_dynamic, held, tmp_path):
+    text = f"""
+        import subprocess, types
+
+        @step(retries=0)
+        def export(out, rows):
+            out.mkdir(exist_ok=True)
+            (out / "rows").write_text(rows)
+            return {held}
+
+        @step(cache=True)
+        def count(held):
+            note("count")
+            # Meson cannot see what another program reads.
+            return subprocess.check_output(["cat", f"{{getattr(held, 'out', held)}}/rows"], text=True)
+
+        @workflow(dynamic={is_dynamic})
+        def flow(out: Path, rows: str):
+            return count(export(out, rows))
+    """
+    workflow = flow(text)
+    assert [workflow.submit(out=str(tmp_path / "out"), rows=it).result for it in "abb"] == [*"abb"]
+    assert noted(tmp_path) == ["count"] * 2
 
 
 def test_path_objects_and_relative_strings_travel_as_copies(flow, tmp_path):

@@ -21,7 +21,8 @@ from typing import IO, TYPE_CHECKING, Any
 
 from . import MesonError
 from ._values import namesakes, portable
-from ._values.forms import VERSION_PACKAGE, Unknown, is_a, is_place
+from ._values.encoding import decode
+from ._values.forms import OBJECT, VERSION_PACKAGE, Unknown, is_a, is_place
 
 if TYPE_CHECKING:
     from ._values.encoding import Encoder
@@ -117,6 +118,8 @@ class Pickler(pickle.Pickler):
         super().__init__(to, _PROTOCOL)
         self._file = file
         self.renames_main = True
+        # Returns how to restore a path that was the text of a parameter.
+        self.place: Callable[[os.PathLike[str]], Any] = lambda place: NotImplemented
         self.code: set[tuple[str, str]] = set()
 
     def reducer_override(self, value: Any) -> Any:
@@ -133,7 +136,9 @@ class Pickler(pickle.Pickler):
             return portable.reduce(value)
         if is_a(value, "polars", "LazyFrame") and _scans_own_files(value):
             return operator.methodcaller("lazy"), (value.collect(),)
-        number = self._file(os.fsdecode(value)) if isinstance(value, os.PathLike) and not is_place(value) else None
+        if is_place(value):
+            return self.place(value)
+        number = self._file(os.fsdecode(value)) if isinstance(value, os.PathLike) else None
         return NotImplemented if number is None else (_file, (number,))
 
 
@@ -202,6 +207,7 @@ def dump(encoder: Encoder, value: object, travels: Callable[[str], bool]) -> dic
 
     spool = _Spool(encoder)
     pickler = Pickler(spool, file)
+    pickler.place = lambda place: (decode, ({OBJECT: encoder.place(place, travels(os.fspath(place)))},))
     try:
         _dump(pickler, value)
     finally:

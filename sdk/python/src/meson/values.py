@@ -120,7 +120,7 @@ class Writer:
         Raises:
             MesonError: Meson cannot store the value.
         """
-        encoder = Encoder(name, self.new_path)
+        encoder = Encoder(name, self.new_path, is_output=True)
         encoded = encode(encoder, name, value, exact)
         self.append(name, encoded, len(encoder.files), encoder.depth)
 

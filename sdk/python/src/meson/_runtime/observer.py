@@ -322,7 +322,8 @@ def _is_import(hook: FrameType) -> bool:
     while frame and frame.f_globals is vars(os):
         frame = frame.f_back
     name = str(frame.f_globals.get("__name__")) if frame else ""
-    return name.startswith(("importlib", "_frozen_importlib", "zipimport", "meson._runtime.", __name__))
+    own = ("meson._runtime.", "meson._values.content", __name__)
+    return name.startswith(("importlib", "_frozen_importlib", "zipimport", *own))
 
 
 def _below(folder: int | None, path: Any, hook: FrameType) -> Any:

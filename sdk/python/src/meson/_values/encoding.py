@@ -27,6 +27,7 @@ from .forms import (
     is_a,
     is_file,
     is_unicode,
+    place_tag,
 )
 
 TYPE_CHECKING = False
@@ -51,8 +52,9 @@ class Pickle:
 class Encoder:
     """Converts one value. `new_path` returns an unused path for the name of a file."""
 
-    def __init__(self, name: str, new_path: Callable[[str], str]) -> None:
+    def __init__(self, name: str, new_path: Callable[[str], str], is_output: bool = False) -> None:
         self._name = name
+        self._is_output = is_output
         self._new_path = new_path
         # The references to files in the result.
         self.files: list[dict[str, Any]] = []
@@ -138,6 +140,12 @@ class Encoder:
             path = readable(path, self._new_path)
         self.files.append({FILE: os.path.abspath(path)})
         return self.files[-1]
+
+    def place(self, place: os.PathLike[str], has_content: bool) -> dict[str, Any]:
+        """Returns the tag of a place. Only an output gets a new digest: the calls of a dynamic function must not change in a replay."""
+        from .content import digest_of
+
+        return place_tag(place, digest_of(os.fspath(place)) if has_content and self._is_output else "")
 
     def new_path(self, ending: str) -> str:
         return self._new_path(f"{self._name}.{ending}")

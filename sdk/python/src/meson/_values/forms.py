@@ -22,8 +22,12 @@ IN_FOLDER = "value.meson.json"
 VERSION_PACKAGE = "_meson_version_"
 # In the tag of a path that was the text of a parameter. See `Form::read` in crates/core/src/params/forms.rs.
 IS_PLACE = "is_place"
-# The objects for such tags, by their text. Meson passes them on as names, and never as copies.
-places: dict[str, object] = {}
+# Beside it, after a step has returned the path: the digest of its content then. So the key of a later step has the content.
+CONTENT = "content"
+# The objects for such tags, by their text and digest. Meson passes them on as names, and never as copies.
+_places: dict[tuple[str, str], object] = {}
+# Their digests, by their addresses.
+_contents: dict[int, str] = {}
 
 
 class Unknown:
@@ -37,7 +41,19 @@ def is_file(value: object) -> bool:
 
 
 def is_place(value: object) -> bool:
-    return isinstance(value, os.PathLike) and places.get(os.fspath(value)) is value
+    return id(value) in _contents
+
+
+def as_place(path: os.PathLike[str], content: str) -> object:
+    place = _places.setdefault((os.fspath(path), content), path)
+    _contents[id(place)] = content
+    return place
+
+
+def place_tag(place: os.PathLike[str], content: str = "") -> dict[str, Any]:
+    """Without `content`, the tag has the digest with which the place has arrived."""
+    content = content or _contents[id(place)]
+    return {"type": "path", "value": os.fspath(place), IS_PLACE: True, **({CONTENT: content} if content else {})}
 
 
 def place_as_file(value: Any) -> Any:

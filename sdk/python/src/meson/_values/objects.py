@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from .. import MesonError, pickles
-from .forms import IS_PLACE, OBJECT, is_a, is_place, is_unicode, places
+from .forms import CONTENT, IS_PLACE, OBJECT, as_place, is_a, is_place, is_unicode
 
 if TYPE_CHECKING:
     from .encoding import Encoder
@@ -68,9 +68,10 @@ def _path(encoder: Encoder, value: Any, exact: bool) -> Any:
     if not isinstance(value, os.PathLike):
         return NO_VALUE
     path = os.fsdecode(value)
+    has_content = _travels(path) if exact else os.path.exists(path)
     if is_place(value):
-        return {OBJECT: {"type": "path", "value": path, IS_PLACE: True}}
-    if _travels(path) if exact else os.path.exists(path):
+        return {OBJECT: encoder.place(value, has_content)}
+    if has_content:
         return encoder.file(path)
     if type(value).__name__ in ("PosixPath", "WindowsPath") and is_unicode(path):
         return _tagged("path", path.replace(os.sep, "/"))
@@ -200,8 +201,7 @@ def restore(tag: dict[str, Any], fields: dict[str, Any]) -> object:
     if form == "versioned_pickle":
         return pickles.read_with_version(tag["value"])
     if tag.get(IS_PLACE):
-        path = _READERS[form](tag["value"])
-        return places.setdefault(str(path), path)
+        return as_place(_READERS[form](tag["value"]), tag.get(CONTENT, ""))
     if form in _READERS:
         return _READERS[form](tag["value"])
     if form == "pickle":
