@@ -427,12 +427,15 @@ def test_failed_gather_keeps_the_results_of_other_steps(flow, head, tmp_path):
             finally:
                 note("finally")
 
-        async def main():
-            task = asyncio.create_task(nested())
-            try:
-                return await asyncio.gather(guarded(), fail_once("late", "cancelled"))
-            finally:
+        async def failing(task):
+            async with asyncio.Semaphore():
+                (error,) = await asyncio.gather(fail_once("late", "cancelled"), return_exceptions=True)
                 task.cancel()
+                if error:
+                    raise error
+
+        async def main():
+            return await asyncio.gather(guarded(), failing(asyncio.create_task(nested())))
 
         @workflow(dynamic=True)
         {head}
@@ -463,6 +466,26 @@ def test_time_after_a_failed_gather_ends_despite_a_replay(flow, tmp_path):
     with pytest.raises(meson.RunFailed, match="AssertionError"), pytest.warns(UserWarning, match="to finish"):
         flow(_FAILING + text).submit().wait(200, show=False)
     assert noted(tmp_path) == ["stopped"]
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        "try: {0}\n            finally: note('cleanup')",
+        "with contextlib.ExitStack() as it: it.callback(note, 'cleanup'); {0}",
+    ],
+)
+def test_no_step_runs_on_after_a_cleanup(flow, block, tmp_path):
+    text = f"""
+        import contextlib
+
+        @workflow(dynamic=True)
+        async def flow():
+            {block.format('await asyncio.gather(slow("stopped"), fail_once("stopped"))')}
+    """
+    with pytest.raises(meson.RunFailed, match="AssertionError"):
+        flow(_FAILING + text).submit().wait(200, show=False)
+    assert noted(tmp_path) == ["cleanup", "stopped"]
 
 
 def test_caught_failure_of_gather_stops_its_other_steps(flow, tmp_path):

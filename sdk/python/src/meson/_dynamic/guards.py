@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import dis
 import linecache
 import os
@@ -9,9 +10,11 @@ import re
 import sys
 from collections.abc import Iterator
 from functools import cache
+from traceback import walk_tb
 from types import CodeType, FrameType
 
 from .._graph import source
+from .._graph.frames import Scope
 from .._runtime import PACKAGE
 
 # A wrong match only costs one more start of the function.
@@ -44,6 +47,27 @@ def may_catch() -> bool:
     nodes = (node for it in own for node in source.on_line(it.f_code, it.f_lineno))
     around = (pair for node in nodes for pair in source.around(node))
     return any(getattr(outer, "handlers", ()) and child in getattr(outer, "body", ()) for outer, child in around)
+
+
+def has_cleaned_up(error: BaseException) -> bool:
+    """Returns whether an error has left a `try` or `with` block, which may have deleted what other steps need."""
+    return any(_is_in_guard(frame, line) for frame, line in walk_tb(error.__traceback__))
+
+
+def _is_in_guard(frame: FrameType, line: int) -> bool:
+    if frame.f_code.co_filename.startswith((PACKAGE, ASYNCIO)):
+        return False
+    if not source.module(frame.f_code):
+        return True
+    blocks = {outer for node in source.on_line(frame.f_code, line) for outer, _ in source.around(node)}
+    managers = (item.context_expr for it in blocks for item in getattr(it, "items", ()))
+    return any(hasattr(it, "finalbody") for it in blocks) or not all(_is_of_asyncio(it, frame) for it in managers)
+
+
+def _is_of_asyncio(manager: ast.expr, frame: FrameType) -> bool:
+    """Returns whether a context manager is like a semaphore or a task group."""
+    found = Scope.of(frame).peek(manager.func if isinstance(manager, ast.Call) else manager)
+    return str(getattr(found, "__module__", "")).startswith("asyncio.")
 
 
 @cache

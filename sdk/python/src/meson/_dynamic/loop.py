@@ -58,9 +58,9 @@ class Loop(asyncio.SelectorEventLoop):
         main = self._main = asyncio.ensure_future(future, loop=self)
         try:
             return super().run_until_complete(main)
-        except Exception:
+        except Exception as error:
             # Next, `asyncio.run` cancels the other tasks, whose `finally` blocks must not run before their steps end.
-            if main.done() and not main.cancelled() and not guards.may_catch():
+            if main.done() and not main.cancelled() and not (guards.may_catch() or guards.has_cleaned_up(error)):
                 self._pass_on_cancellations()
                 if positions := {it for it in self._expected.reactions if it >= 0}:
                     self._let_finish(positions)

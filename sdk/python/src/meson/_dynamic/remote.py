@@ -299,8 +299,8 @@ class Remote(Caller):
         if calls and not self.awaits_cancellation:
             self.save()
             self.warn(
-                f"the function has failed; its other steps get {_FINISH_WITHIN} seconds to finish, so that a retry "
-                "keeps their results; to stop them now, cancel the run"
+                f"after a failure of the function, its other steps get {_FINISH_WITHIN} seconds to finish, so that a "
+                "retry keeps their results; a cancellation stops them at once"
             )
             for call in calls:
                 while not call.has_ended and self.now() < end:
