@@ -81,16 +81,43 @@ impl Masker {
     }
 }
 
-/// Returns the texts that reveal a value: the value, its lines, and its base64 forms.
+/// Returns the texts that reveal a value: the value and its lines, also as errors show them, and its base64 forms.
 fn forms(value: &str) -> impl Iterator<Item = Vec<u8>> {
     let value = value.trim();
     let lines = value.lines().map(str::trim);
     let lines = lines.filter(|line| line.chars().count() >= MIN_LINE_CHARS);
-    let plain = lines.chain([value]).map(|text| text.as_bytes().to_vec());
+    let texts = lines
+        .chain([value])
+        .flat_map(|it| [it.to_owned(), as_path(it)]);
+    let plain = texts.flat_map(|it| [in_repr(&it), in_json(&it), it]);
+    let plain = plain.map(String::into_bytes);
     let encoded = (0..3).flat_map(move |before| {
         [STANDARD_NO_PAD, URL_SAFE_NO_PAD].map(|alphabet| in_base64(&alphabet, value, before))
     });
     plain.chain(encoded).filter(|form| !form.is_empty())
+}
+
+/// Returns a text as Python's `pathlib` writes it, without a leading `/`. A text with little else stays as it is.
+fn as_path(text: &str) -> String {
+    let parts = Vec::from_iter(text.split('/').filter(|it| !["", "."].contains(it)));
+    let path = Some(parts.join("/")).filter(|it| it.chars().count() >= MIN_LINE_CHARS);
+    path.unwrap_or_else(|| text.to_owned())
+}
+
+/// Returns a text as Python's `repr` writes it, without the quotes around it. An `OSError` shows its path in this way.
+fn in_repr(text: &str) -> String {
+    let escaped = text.replace('\\', r"\\").replace('\t', r"\t");
+    let escaped = escaped.replace('\n', r"\n").replace('\r', r"\r");
+    match text.contains('"') {
+        true => escaped.replace('\'', r"\'"),
+        false => escaped,
+    }
+}
+
+/// Returns a text as a string of JSON, without the quotes around it.
+fn in_json(text: &str) -> String {
+    let quoted = serde_json::Value::from(text).to_string();
+    quoted[1..quoted.len() - 1].to_owned()
 }
 
 /// Returns the characters that the value has in a base64 text, if `before` other bytes precede it in
