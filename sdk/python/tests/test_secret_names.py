@@ -172,6 +172,20 @@ def test_no_part_of_a_secret_is_stored_or_shown(seed, user, own_cluster, tmp_pat
     assert [name for name, text in texts.items() if any(it in text for it in parts)] == []
 
 
+def test_error_for_a_secret_as_a_path_does_not_show_it(user, own_cluster):
+    key = json.dumps({"key": "BEGIN\nhunter-one\n", "uri": "https://hunter-two/./it's/"})
+    set_secret(user, "key", key)
+    uses = {"opens": "open(key)", "reads": "pathlib.Path(key).read_text()", "dumps": "sys.exit(json.dumps(key))"}
+    head = "@step(env={'KEY': meson.secret('key')}, retries=0)"
+    start = "    import json, pathlib, sys\n    key = os.environ['KEY']"
+    for name, use in uses.items():
+        user.write(f"{head}\ndef {name}():\n{start}\n    {use}\n", [f"{name}()"])
+        run = user.run()
+        shown = user.printed + run.logs() + urlopen(f"{own_cluster[0].url}/v1/runs/{run.id}/events").read().decode()
+        assert "***" in shown
+        assert "hunter" not in shown
+
+
 @pytest.mark.parametrize("options", ["", "env={'KEY': meson.secret('key')}"], ids=["plain", "secret"])
 def test_only_the_missing_name_repeats_its_step(options, user):
     reads = {
@@ -202,23 +216,29 @@ def test_only_the_missing_name_repeats_its_step(options, user):
 
 def test_operator_finds_readable_secrets_by_their_names(user, own_cluster, tmp_path):
     rng = random.Random(0)
-    values = {name: rng.randbytes(12).hex() for name in ("cut", "encoded", "safe")}
+    values = {name: rng.randbytes(12).hex() for name in ("cut", "decoded", "encoded", "safe", "shown")}
     for name, value in values.items():
-        set_secret(user, name, json.dumps({"key": value}) if name == "cut" else value)
+        stored = {"cut": json.dumps({"key": value}), "decoded": base64.b64encode(value.encode()).decode()}
+        set_secret(user, name, stored.get(name, value))
 
     def search(backup, secret=own_cluster[1] / "data/secret"):
         user.project.run("mesonctl", "backup", tmp_path / backup)
         return user.project.start(program("mesond"), "find-secrets", "--secret", secret, tmp_path / backup)
 
     assert search("before").returncode == 0
+    user.write("@step(retries=0)\ndef fail():\n    open((OUT / 'error').read_text())", ["fail()"])
+    (user.outside / "error").write_text(values["shown"])
+    failed = user.run()
     # A step without secrets still records the names of existing files.
-    for name in values["cut"][3:15], base64.urlsafe_b64encode(f"a{values['encoded']}".encode()).decode():
+    encoded = base64.urlsafe_b64encode(f"a{values['encoded']}".encode()).decode()
+    for name in values["cut"][3:15], values["decoded"], encoded:
         (user.outside / name).touch()
     user.write("@step(cache=True)\ndef look():\n    return [it.stat().st_size for it in OUT.iterdir()]", ["look()"])
     run = user.run()
     found = search("after")
     assert found.returncode == 1
-    assert found.stdout == "".join(f"{it}: in a cached result, run {run.id}\n" for it in ("cut", "encoded"))
+    lines = [f"{it}: in a cached result, run {run.id}" for it in ("cut", "decoded", "encoded")]
+    assert found.stdout.splitlines() == [*lines, f"shown: in run {failed.id}"]
     assert not any(it[3:11] in found.stderr for it in values.values())
     (tmp_path / "wrong").write_text("w" * 64)
     assert "does not decrypt them" in search("other", tmp_path / "wrong").stderr

@@ -1,4 +1,4 @@
-//! Searches a backup for secrets that executors of release 0.5 have put into [records of reads](Reads).
+//! Searches a backup for secrets that executors of release 0.5 have put into [records of reads](Reads) and errors.
 //!
 //! It works offline and needs the secret of the cluster. Through the API, the answers would let an author test guesses.
 
@@ -10,6 +10,7 @@ use memchr::memmem;
 use meson_core::run::name_key::is_hidden;
 use meson_core::run::{Reads, codec};
 use meson_protocol::token::ClusterSecret;
+use serde::de::DeserializeOwned;
 
 use super::secrets::{SealedEntry, sealing_key};
 use crate::machine::{Entry, keys};
@@ -17,7 +18,9 @@ use crate::machine::{Entry, keys};
 /// A name with this many bytes of a secret in a row counts. A shorter secret must be whole.
 const PART_BYTES: usize = 8;
 /// The labels of a record in MessagePack: the field of an event or a cached result, and the variant of a run's record.
-const LABELS: [&[u8]; 2] = [b"\xa5reads", b"\xa5Reads"];
+const RECORD_LABELS: [&[u8]; 2] = [b"\xa5reads", b"\xa5Reads"];
+/// The same for the text of a failure.
+const ERROR_LABELS: [&[u8]; 1] = [b"\xa7message"];
 
 /// Gets each key and value of a backup twice: first for [`Self::add_secret`], and then for [`Self::search`].
 pub struct LeakSearch {
@@ -65,34 +68,39 @@ impl LeakSearch {
     }
 
     pub fn search(&mut self, key: &[u8], value: &[u8]) {
-        let ends = LABELS
-            .iter()
-            .flat_map(|label| memmem::find_iter(value, label).map(move |it| it + label.len()));
-        let records = ends.filter_map(|it| rmp_serde::from_slice::<Reads>(&value[it..]).ok());
         let run = key.strip_prefix(b"run/");
         let run = run.and_then(|it| it.split(|byte| *byte == 0).next());
         let run = String::from_utf8_lossy(run.unwrap_or_default());
-        for mut reads in records {
+        let mut texts = Vec::from_iter(after::<String>(&ERROR_LABELS, value));
+        for mut reads in after::<Reads>(&RECORD_LABELS, value) {
             // No secret is in these, but they share words with key files, like the name of a cloud.
             reads.packages.clear();
-            let names = reads.names().map(|it| {
+            texts.extend(reads.names().map(|it| {
                 let parts = it.split('/').filter(|it| !is_hidden(it));
-                folded(Vec::from_iter(parts).join("/").as_bytes())
+                Vec::from_iter(parts).join("/")
+            }));
+        }
+        for text in texts.iter().map(|it| folded(it.as_bytes())) {
+            let secrets = self.parts.iter().flat_map(|(length, parts)| {
+                text.windows(*length).filter_map(move |it| parts.get(it))
             });
-            for name in names {
-                let secrets = self.parts.iter().flat_map(|(length, parts)| {
-                    name.windows(*length).filter_map(move |it| parts.get(it))
-                });
-                for secret in secrets.flatten() {
-                    let runs = self.found.entry(secret.clone()).or_default();
-                    runs.insert(run.clone().into_owned());
-                }
+            for secret in secrets.flatten() {
+                let runs = self.found.entry(secret.clone()).or_default();
+                runs.insert(run.clone().into_owned());
             }
         }
     }
 }
 
-/// Returns a value as it is, in hex, and in base64 at each of the three positions within a longer text.
+/// Returns the values that follow these labels.
+fn after<T: DeserializeOwned>(labels: &[&[u8]], bytes: &[u8]) -> impl Iterator<Item = T> {
+    let ends = labels
+        .iter()
+        .flat_map(|label| memmem::find_iter(bytes, label).map(|it| it + label.len()));
+    ends.filter_map(|it| rmp_serde::from_slice(&bytes[it..]).ok())
+}
+
+/// Returns a value as it is, in hex, decoded from base64, and in base64 at each of the three positions within a longer text.
 fn forms(value: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let encoded = (0..3).map(|start| {
         let rest = value.get(start..).unwrap_or_default();
@@ -100,6 +108,10 @@ fn forms(value: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     });
     // The few characters of a short value would be found by chance.
     let encoded = encoded.filter(|it| it.len() >= PART_BYTES);
+    let unpadded = value.split(|it| *it == b'=').next().unwrap_or_default();
+    let decoded = STANDARD_NO_PAD.decode(unpadded).ok();
+    let decoded = decoded.and_then(|it| String::from_utf8(it).ok());
+    let encoded = encoded.chain(decoded.filter(|it| it.len() >= PART_BYTES));
     let encoded = encoded.chain([hex::encode(value)]);
     let encoded = encoded.map(|it| folded(it.as_bytes()));
     encoded.chain([folded(value)])
