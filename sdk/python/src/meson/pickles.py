@@ -21,8 +21,7 @@ from typing import IO, TYPE_CHECKING, Any
 
 from . import MesonError
 from ._values import namesakes, portable
-from ._values.encoding import decode
-from ._values.forms import OBJECT, VERSION_PACKAGE, Unknown, is_a, is_place
+from ._values.forms import VERSION_PACKAGE, Unknown, is_a, is_place, read_place
 
 if TYPE_CHECKING:
     from ._values.encoding import Encoder
@@ -109,6 +108,11 @@ def from_text(text: str) -> bytes:
 
 def _file(number: int) -> None:
     """Stands for a file of the value. `Unpickler` replaces it."""
+
+
+def _place(tag: dict[str, Any]) -> object:
+    """Stored pickles name this function, so it must stay in this module."""
+    return read_place(tag)
 
 
 class Pickler(pickle.Pickler):
@@ -207,7 +211,7 @@ def dump(encoder: Encoder, value: object, travels: Callable[[str], bool]) -> dic
 
     spool = _Spool(encoder)
     pickler = Pickler(spool, file)
-    pickler.place = lambda place: (decode, ({OBJECT: encoder.place(place, travels(os.fspath(place)))},))
+    pickler.place = lambda place: (_place, (encoder.place(place, travels(os.fspath(place))),))
     try:
         _dump(pickler, value)
     finally:

@@ -44,7 +44,10 @@ def is_place(value: object) -> bool:
     return id(value) in _contents
 
 
-def as_place(path: os.PathLike[str], content: str) -> object:
+def read_place(tag: dict[str, Any]) -> object:
+    from pathlib import Path
+
+    path, content = Path(tag["value"]), tag.get(CONTENT, "")
     place = _places.setdefault((os.fspath(path), content), path)
     _contents[id(place)] = content
     return place

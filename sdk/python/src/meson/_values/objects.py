@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from .. import MesonError, pickles
-from .forms import CONTENT, IS_PLACE, OBJECT, as_place, is_a, is_place, is_unicode
+from .forms import IS_PLACE, OBJECT, is_a, is_place, is_unicode, read_place
 
 if TYPE_CHECKING:
     from .encoding import Encoder
@@ -201,7 +201,7 @@ def restore(tag: dict[str, Any], fields: dict[str, Any]) -> object:
     if form == "versioned_pickle":
         return pickles.read_with_version(tag["value"])
     if tag.get(IS_PLACE):
-        return as_place(_READERS[form](tag["value"]), tag.get(CONTENT, ""))
+        return read_place(tag)
     if form in _READERS:
         return _READERS[form](tag["value"])
     if form == "pickle":
