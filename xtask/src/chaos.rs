@@ -2,16 +2,16 @@
 
 use clap::Args;
 
-use crate::releases;
 use crate::revision::Profile;
 use crate::setup::Unavailable;
-use crate::shell::{self, cargo, program, target};
+use crate::shell::{self, program};
 use crate::tools::{Tool, Tools};
+use crate::{dist, releases};
 
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Options {
-    /// Build with optimizations, as for an installation. The build takes some minutes longer.
+    /// Use the optimized build, which the wheel has too.
     #[arg(long)]
     release: bool,
     /// Arguments of the harness; `-- --help` lists them.
@@ -26,13 +26,9 @@ pub(crate) fn run(name: &str, options: &Options) -> anyhow::Result<()> {
         .iter()
         .partition(|argument| *argument == "--release");
     let release = options.release || !release.is_empty();
-    let mut build = cargo();
-    build.args(["build", "--quiet", "--workspace", "--bins"]);
-    if release {
-        build.arg("--release");
-    }
-    let chaos = target(if release { "release" } else { "debug" }).join(name);
-    let mut chaos = program(chaos);
+    let programs = [&releases::STARTED[..], &[name]].concat();
+    let (mut build, folder) = dist::for_trials(release, &programs)?;
+    let mut chaos = program(folder.join(name));
     chaos.args(&arguments);
     // Other programs read the list of names, so nothing else may be printed.
     if arguments.iter().any(|argument| *argument == "--list") {

@@ -1,4 +1,4 @@
-//! The one optimized build, with the profile `dist`. The wheel, the image and the benchmarks share it.
+//! The one optimized build, with the profile `dist`. The wheel, the image, the benchmarks and the long trials share it.
 
 use std::env::consts::ARCH;
 use std::path::PathBuf;
@@ -23,7 +23,18 @@ const FOLDERS: [&str; PROGRAMS.len()] = ["mesond", "mesonctl", "executor"];
 /// Compiles these programs, and returns their folder.
 pub(crate) fn build(programs: &[&str]) -> anyhow::Result<PathBuf> {
     shell::run(&mut command(programs)?)?;
-    Ok(root().join(target(&triple())).join("dist"))
+    Ok(folder())
+}
+
+/// Returns the command that builds these programs, and their folder. Without `release`, it is the debug build of the tests.
+pub(crate) fn for_trials(release: bool, programs: &[&str]) -> anyhow::Result<(Command, PathBuf)> {
+    if release {
+        return Ok((command(programs)?, folder()));
+    }
+    let mut build = cargo();
+    build.args(["build", "--quiet", "--workspace"]);
+    build.args(programs.iter().map(|name| format!("--bin={name}")));
+    Ok((build, target("debug")))
 }
 
 /// Returns a folder with copies of [`PROGRAMS`] that need no libraries. Only their `main.rs` is compiled again.
@@ -53,10 +64,14 @@ fn command(programs: &[&str]) -> anyhow::Result<Command> {
         .arg(format!("--target={}.{GLIBC}", triple()))
         // The selected packages decide the features, so they are always the same. The whole workspace would add those of tests.
         .args(STARTED.map(|name| format!("--package={name}")))
-        .arg("--package=meson-benches")
+        .args(["--package=meson-benches", "--package=meson-chaos"])
         .args(programs.iter().map(|name| format!("--bin={name}")))
         .env("PATH", path_with(&venv)?);
     Ok(build)
+}
+
+fn folder() -> PathBuf {
+    root().join(target(&triple())).join("dist")
 }
 
 fn triple() -> String {

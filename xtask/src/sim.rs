@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 
+use crate::dist;
 use crate::revision::{self, Profile};
-use crate::shell::{self, cargo, program, target};
+use crate::shell::{self, program};
 
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Options {
-    /// Build with optimizations. The build takes some minutes longer, and simulations are five times as fast.
+    /// Use the optimized build, which the wheel has too. Simulations are about five times as fast.
     #[arg(long)]
     release: bool,
     /// Put known defects back into a copy of the last commit, and check that each one is found.
@@ -36,14 +37,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if options.defects || has("--defects") || options.defect.is_some() {
         return find_defects(options.defect.as_deref(), release);
     }
-    let mut build = cargo();
-    build.args(["build", "--quiet", "--workspace", "--bin", "sim"]);
-    if release {
-        build.arg("--release");
-    }
+    let (mut build, folder) = dist::for_trials(release, &["sim"])?;
     shell::run(&mut build)?;
-    let simulation = target(if release { "release" } else { "debug" }).join("sim");
-    shell::run(program(simulation).args(arguments))
+    shell::run(program(folder.join("sim")).args(arguments))
 }
 
 /// A patch that puts a defect back. It is active if MESON_DEFECT has its name.

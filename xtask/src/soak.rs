@@ -9,15 +9,15 @@ use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::phases::Phases;
-use crate::shell::{self, cache, cargo, program, say, target};
-use crate::sim;
+use crate::shell::{self, cache, program, say};
+use crate::{dist, releases, sim};
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// Start no further trial after this time. The first build does not count.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..))]
     minutes: u32,
-    /// Build with optimizations, as for an installation.
+    /// Use the optimized build, which the wheel has too.
     #[arg(long)]
     release: bool,
     /// Build the programs and print the trials, beginning with the next one.
@@ -77,11 +77,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 
 /// Builds the programs, and returns all trials.
 fn trials(release: bool) -> anyhow::Result<Vec<Trial>> {
-    let mut build = cargo();
-    build.args(["build", "--workspace", "--bins"]);
-    shell::run(build.args(release.then_some("--release")))?;
+    let programs = [&releases::STARTED[..], &["chaos", "combinations", "sim"]].concat();
+    let (mut build, folder) = dist::for_trials(release, &programs)?;
+    shell::run(&mut build)?;
     let list = |name: &str| {
-        let folder = target(if release { "release" } else { "debug" });
         let names = shell::prints(program(folder.join(name)).arg("--list"));
         ensure!(
             !names.is_empty(),
