@@ -1,6 +1,7 @@
 """Computes the digest of a file or folder that Meson does not store.
 
-The observer ignores the reads of this module. It would see `os.stat`, so only `os.scandir` tells the kinds of files apart.
+The observer ignores the reads of this module. It would see `os.stat`, so only `os.scandir` tells the kinds
+of files apart.
 """
 
 from __future__ import annotations

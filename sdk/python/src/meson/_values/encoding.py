@@ -142,7 +142,10 @@ class Encoder:
         return self.files[-1]
 
     def place(self, place: os.PathLike[str], has_content: bool) -> dict[str, Any]:
-        """Returns the tag of a place. Only an output gets a new digest: the calls of a dynamic function must not change in a replay."""
+        """Returns the tag of a place.
+
+        Only an output gets a new digest: the calls of a dynamic function must not change in a replay.
+        """
         from .content import digest_of
 
         return place_tag(place, digest_of(os.fspath(place)) if has_content and self._is_output else "")

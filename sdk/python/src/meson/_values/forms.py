@@ -22,7 +22,7 @@ IN_FOLDER = "value.meson.json"
 VERSION_PACKAGE = "_meson_version_"
 # In the tag of a path that was the text of a parameter. See `Form::read` in crates/core/src/params/forms.rs.
 IS_PLACE = "is_place"
-# Beside it, after a step has returned the path: the digest of its content then. So the key of a later step has the content.
+# If a step has returned the path, the tag also has the digest of its content. So the key of a later step has it.
 CONTENT = "content"
 # The objects for such tags, by their text and digest. Meson passes them on as names, and never as copies.
 _places: dict[tuple[str, str], object] = {}
