@@ -278,7 +278,9 @@ def test_writes_after_quiet_attempts_are_noticed_and_undone(project: Project, wa
             return fit.map(["", *(it for action in actions for it in ("", "", action))], **options)
     """
     first, *later = sweep(project, code, last="all_actions")
-    assert later == [first] * 24
+    # A warm process keeps its report, whose old entries the executor overwrites.
+    again = [[name, mode, "\0" * 9 if warm and name == "reads" else text] for name, mode, text in first]
+    assert later == [again] * 24
 
     def shown(command: str, *options: str) -> str:
         done = project.start("mesonctl", command, project.run_id, *options)
