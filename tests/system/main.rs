@@ -18,6 +18,7 @@ mod interface;
 mod isolation;
 mod kubernetes;
 mod local;
+mod machines;
 mod masters;
 mod metaflow;
 mod notifications;

@@ -121,6 +121,14 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
             packages: &["zookeeper"],
         }],
     ),
+    // Connects separate machines.
+    Tool::debian(
+        &["ip"],
+        &[Need {
+            installed: || has("ip"),
+            packages: &["iproute2"],
+        }],
+    ),
     // Makes clocks jump in the chaos scenario `clock-jump`.
     Tool::debian(
         &["faketime"],

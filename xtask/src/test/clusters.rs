@@ -28,11 +28,7 @@ const SERVERS: [Need; 4] = [
     },
 ];
 
-const VIRTUAL_MACHINE: [Need; 3] = [
-    Need {
-        installed: || has("ip"),
-        packages: &["iproute2"],
-    },
+const VIRTUAL_MACHINE: [Need; 2] = [
     Need {
         installed: || has("qemu-system-x86_64"),
         packages: &["qemu-system-x86"],
@@ -50,7 +46,11 @@ pub(super) fn cgroups() -> anyhow::Result<Command> {
         let problem = "cannot test control groups: the virtual machine needs programs for x86-64";
         return Err(setup::Unavailable(problem.to_owned()).into());
     }
-    Tool::named("slurm").map_or(Ok(()), |it| Tools::new()?.install(it))?;
+    let mut tools = Tools::new()?;
+    let names = ["slurm", "ip"].into_iter();
+    names
+        .filter_map(Tool::named)
+        .try_for_each(|it| tools.install(it))?;
     setup::debian(&VIRTUAL_MACHINE)?;
     let venv = cache()?.join("python-cgroups");
     setup::venv(&venv, &["pytest"])?;

@@ -1,0 +1,95 @@
+//! A switch with a name service.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::{Context, Result, ensure};
+
+use super::holder::Holder;
+use crate::run;
+
+/// The switch has its own namespace, so all networks can have the same addresses.
+const SUBNET: [u8; 3] = [10, 86, 0];
+const SWITCH: &str = "ip link add switch up type bridge";
+
+/// It ends with the last of its machines.
+pub struct Network {
+    switch: Holder,
+    pub(super) folder: PathBuf,
+    pub(super) programs: Vec<PathBuf>,
+    names: Mutex<BTreeMap<String, Ipv4Addr>>,
+    addresses: AtomicU8,
+    ports: AtomicU32,
+}
+
+impl Network {
+    /// Creates a network whose machines keep their disks and logs in `folder`.
+    ///
+    /// Each machine can read the folders in `programs` at their paths on the host, and has them first in its `PATH`.
+    pub fn new(folder: &Path, programs: &[PathBuf]) -> Result<Arc<Self>> {
+        let switch = Holder::start(&["--net"], SWITCH, &[]).map_err(|cause| {
+            anyhow::anyhow!("cannot create a network: {cause:#}; install iproute2, and run as root")
+        })?;
+        let programs = programs.iter().map(std::path::absolute);
+        let network = Self {
+            switch,
+            folder: std::path::absolute(folder)?,
+            programs: programs.collect::<Result<_, _>>()?,
+            names: Mutex::default(),
+            addresses: AtomicU8::new(0),
+            ports: AtomicU32::new(0),
+        };
+        fs::create_dir_all(network.names_folder())?;
+        Ok(Arc::new(network))
+    }
+
+    /// Returns an address that no machine has had.
+    pub fn new_address(&self) -> Result<Ipv4Addr> {
+        let next = |it: u8| it.checked_add(1).filter(|it| *it < u8::MAX);
+        let last = self
+            .addresses
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let last = last.ok().context("a network has only 254 addresses")?;
+        Ok(Ipv4Addr::new(SUBNET[0], SUBNET[1], SUBNET[2], last + 1))
+    }
+
+    /// Returns the folder with the file `hosts`, which all machines read.
+    pub(super) fn names_folder(&self) -> PathBuf {
+        self.folder.join("names")
+    }
+
+    /// Lets a name stand for an address. A name stays while its machine is off.
+    pub(super) fn register(&self, name: &str, address: Ipv4Addr) -> Result<()> {
+        ensure!(
+            address.octets().starts_with(&SUBNET),
+            "{address} is not in the network; use `Network::new_address`"
+        );
+        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        names.insert(name.to_owned(), address);
+        let lines = names.iter().map(|(name, it)| format!("{it} {name}\n"));
+        let [new, hosts] = ["new", "hosts"].map(|it| self.names_folder().join(it));
+        let localhost = "127.0.0.1 localhost\n".to_owned();
+        fs::write(&new, localhost + &String::from_iter(lines))?;
+        Ok(fs::rename(new, hosts)?)
+    }
+
+    /// Returns the namespace of the switch, and an unused name for a port. The kernel deletes old ports only after a while.
+    pub(super) fn new_port(&self) -> (PathBuf, String) {
+        let number = self.ports.fetch_add(1, Ordering::Relaxed);
+        (self.switch.file("ns/net"), format!("port{number}"))
+    }
+
+    /// Connects a port, or lets its packets vanish in both directions.
+    pub(super) fn connect(&self, port: &str, is_connected: bool) -> Result<()> {
+        let state = match is_connected {
+            true => &["master", "switch", "up"][..],
+            false => &["nomaster"],
+        };
+        let mut ip = self.switch.enter(&["--net"]);
+        run(ip.args(["ip", "link", "set", port]).args(state)).map(drop)
+    }
+}
