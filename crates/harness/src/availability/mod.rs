@@ -23,7 +23,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use self::{reads::Read, work::Homes};
+use self::reads::Read;
+use self::work::{Homes, Unfinished};
 use crate::cluster::{Directory, Http, Leaders};
 use crate::history::{Recorder, What};
 use crate::waiting::{PAUSE, repeat};
@@ -84,6 +85,7 @@ pub(crate) struct Prober {
     /// For each pool, the shard whose leader runs its broker.
     brokers: BTreeMap<String, u16>,
     homes: Homes,
+    unfinished: Unfinished,
     reads: Vec<Read>,
     checks: AtomicUsize,
 }
@@ -116,6 +118,7 @@ impl Prober {
             pools: Vec::new(),
             brokers: BTreeMap::new(),
             homes: Homes::default(),
+            unfinished: Unfinished::default(),
             reads: Vec::new(),
             checks: AtomicUsize::new(0),
         }

@@ -37,6 +37,16 @@ impl Homes {
     }
 }
 
+/// Runs that have not ended during their fault. They may still wait for a signal and an approval.
+#[derive(Default)]
+pub(super) struct Unfinished(Mutex<Vec<String>>);
+
+impl Unfinished {
+    fn lock(&self) -> MutexGuard<'_, Vec<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 impl Prober {
     fn workflow_path(&self, kind: &str) -> String {
         format!("/v1/workflows/{}_{kind}", self.name)
@@ -60,8 +70,37 @@ impl Prober {
         Ok(())
     }
 
-    /// Deletes the registered workflows, through any node.
+    async fn signal(&self, node: u64, run: &str) -> Result<Value> {
+        let path = format!("/v1/signals/{}", self.name);
+        self.call(node, Method::POST, &path, &json!({ "id": run }))
+            .await
+    }
+
+    /// Does nothing before the step waits, and after the decision.
+    async fn approve(&self, node: u64, run: &str) {
+        let path = format!("/v1/runs/{run}/steps/review/decision");
+        let body = json!({ "verdict": "approve" });
+        let _ = self.call::<Value>(node, Method::POST, &path, &body).await;
+    }
+
+    /// Lets the unfinished runs end, and deletes the registered workflows, through any node.
     pub(crate) async fn finish(&self, deadline: Instant) -> Result<()> {
+        let unfinished = std::mem::take(&mut *self.unfinished.lock());
+        for run in &unfinished {
+            let release = async || {
+                for node in self.directory.nodes.keys() {
+                    let _ = self.signal(*node, run).await;
+                    self.approve(*node, run).await;
+                    let found = self.get::<Value>(*node, &format!("/v1/runs/{run}")).await;
+                    if found.is_ok_and(|it| it["finished_at"].is_string()) {
+                        return Ok(());
+                    }
+                }
+                bail!("the run {run} has not ended")
+            };
+            // The checks of the history report a run that has not ended.
+            let _ = repeat(deadline, release).await;
+        }
         for kind in STARTS.map(|(kind, _)| kind).into_iter().chain([FEATURES]) {
             let delete = async || {
                 for node in self.directory.nodes.keys() {
@@ -217,29 +256,20 @@ impl Trial<'_> {
         let RunAccepted { id } = self.expect(node, "deployment and start", start).await?;
         let run = id.to_string();
         prober.recorder.note(What::ProbeRun { run: run.clone() });
-        let post = async |path: String, body: Value| {
-            prober.call::<Value>(node, Method::POST, &path, &body).await
-        };
-        self.expect(node, "signal", async || {
-            post(format!("/v1/signals/{}", prober.name), json!({ "id": run })).await
-        })
-        .await;
-        let ended = async || {
-            // This fails before the step waits, and after the decision.
-            let _ = post(
-                format!("/v1/runs/{run}/steps/review/decision"),
-                json!({ "verdict": "approve" }),
-            )
+        self.expect(node, "signal", async || prober.signal(node, &run).await)
             .await;
+        let ended = async || {
+            prober.approve(node, &run).await;
             prober.succeeded(node, &run, self.is_late()).await
         };
-        if let Some(ended) = self.expect(node, "each kind of step", ended).await {
-            let kinds = STARTS
-                .iter()
-                .filter(|(kind, _)| has_store || *kind != "artifact");
-            join_all(kinds.map(|(kind, _)| self.has_started(node, kind, &ended["created_at"])))
-                .await;
-        }
+        let Some(ended) = self.expect(node, "each kind of step", ended).await else {
+            prober.unfinished.lock().push(run.clone());
+            return Some(run);
+        };
+        let kinds = STARTS
+            .iter()
+            .filter(|(kind, _)| has_store || *kind != "artifact");
+        join_all(kinds.map(|(kind, _)| self.has_started(node, kind, &ended["created_at"]))).await;
         Some(run)
     }
 
