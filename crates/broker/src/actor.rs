@@ -402,16 +402,6 @@ impl StepMessage for Adopt {
     }
 }
 
-impl StepMessage for Kill {
-    fn into_input(self) -> (Input, Option<(TaskId, Observer)>) {
-        let input = Input::Kill {
-            task: self.task,
-            agent: self.agent,
-        };
-        (input, None)
-    }
-}
-
 impl StepMessage for Acknowledge {
     fn into_input(self) -> (Input, Option<(TaskId, Observer)>) {
         let input = Input::Acknowledge {
@@ -420,6 +410,20 @@ impl StepMessage for Acknowledge {
             uuid: self.uuid,
         };
         (input, None)
+    }
+}
+
+impl Handler<Kill> for BrokerActor {
+    type Result = ();
+
+    /// Replaces no observer, because a kill has no term.
+    fn handle(&mut self, kill: Kill, ctx: &mut Context<Self>) {
+        let (task, agent, signals) = (kill.task, kill.agent, kill.observer);
+        let known = self.observers.get(&task.first());
+        if !known.is_some_and(|it| it.signals.connected()) {
+            self.observe(&task, Observer { term: 0, signals });
+        }
+        self.handle_input(Input::Kill { task, agent }, ctx);
     }
 }
 

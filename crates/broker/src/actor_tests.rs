@@ -99,6 +99,23 @@ async fn late_request_of_an_earlier_term_takes_no_signals() {
     supervisor.shutdown().await;
 }
 
+/// The attempt has waited at the previous broker, which has left before it answered the kill.
+#[actix::test]
+async fn kill_of_an_unknown_attempt_is_answered() {
+    let (commands, _sent) = mpsc::channel(64);
+    let supervisor = Supervisor::start(SupervisorOptions::new("test"));
+    let link = start(&supervisor, commands).await;
+    let (signals, mut received) = mpsc::channel(64);
+    link.kill.do_send(Kill {
+        task: task(1),
+        agent: None,
+        observer: StepActor(signals).start().recipient(),
+    });
+    let answer = received.recv().await;
+    assert!(matches!(answer, Some(Signal::Withdrawn { task: it }) if it == task(1)));
+    supervisor.shutdown().await;
+}
+
 #[actix::test]
 async fn stopping_broker_sends_its_last_launches() {
     let (commands, mut sent) = mpsc::channel(64);
@@ -136,10 +153,15 @@ async fn full_session_gets_all_commands_later() {
     let (commands, mut sent) = mpsc::channel(1);
     let supervisor = Supervisor::start(SupervisorOptions::new("test"));
     let link = start(&supervisor, commands).await;
+    let (signals, _received) = mpsc::channel(64);
+    let observer = StepActor(signals).start().recipient();
     let mut alive: Vec<TaskId> = (1..=20).map(task).collect();
     for task in alive.clone() {
-        let agent = Some("a".into());
-        link.kill.do_send(Kill { task, agent });
+        link.kill.do_send(Kill {
+            task,
+            agent: Some("a".into()),
+            observer: observer.clone(),
+        });
     }
     while !alive.is_empty() {
         let command = tokio::time::timeout(Duration::from_secs(60), sent.recv()).await;

@@ -95,6 +95,8 @@ pub struct Kill {
     pub task: TaskId,
     /// The agent of the task, if it is known.
     pub agent: Option<Seat>,
+    /// Receives the answer if the attempt has no observer: its request may have gone to an earlier broker.
+    pub observer: Recipient<Signal>,
 }
 
 /// Reports that the content of an update is committed, so that the resource manager may forget it.

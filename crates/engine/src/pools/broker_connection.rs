@@ -160,7 +160,11 @@ async fn forward(
         }
         ToBroker::Kill { task, agent } => {
             payloads.remove(&task);
-            let kill = Kill { task, agent };
+            let kill = Kill {
+                task,
+                agent,
+                observer,
+            };
             window.pass(&link.kill, kill).await;
         }
         ToBroker::Acknowledge { task, agent, uuid } => {

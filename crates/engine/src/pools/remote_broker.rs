@@ -301,7 +301,12 @@ impl Handler<Adopt> for RemoteBroker {
 impl Handler<Kill> for RemoteBroker {
     type Result = ();
 
-    fn handle(&mut self, Kill { task, agent }: Kill, _: &mut Context<Self>) {
+    fn handle(&mut self, kill: Kill, _: &mut Context<Self>) {
+        let (task, agent) = (kill.task, kill.agent);
+        let known = self.observers.get(&task.first());
+        if !known.is_some_and(Recipient::connected) {
+            self.observe(&task, kill.observer);
+        }
         self.send(ToBroker::Kill { task, agent });
     }
 }

@@ -440,7 +440,8 @@ impl Handler<Adopt> for ScriptedBroker {
 impl Handler<Kill> for ScriptedBroker {
     type Result = ();
 
-    fn handle(&mut self, Kill { task, .. }: Kill, _: &mut Context<Self>) {
+    fn handle(&mut self, Kill { task, observer, .. }: Kill, _: &mut Context<Self>) {
+        self.watched.entry(task.clone()).or_insert(observer);
         if self.queue.remove(&task).is_some() {
             self.signal(&task, Signal::Withdrawn { task: task.clone() });
             return;

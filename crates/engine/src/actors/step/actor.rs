@@ -419,7 +419,7 @@ impl StepActor {
                     ctx,
                 );
                 // The broker may have the attempt in its queue.
-                self.kill(0, None);
+                self.kill(0, None, ctx);
             }
         }
         true
@@ -502,7 +502,7 @@ impl StepActor {
             }
             Action::Adopt { rank, agent } => self.adopt(rank, agent, ctx),
             Action::Confirm { agents } => self.confirm(agents, ctx),
-            Action::Kill { rank, agent } => self.kill(rank, agent),
+            Action::Kill { rank, agent } => self.kill(rank, agent, ctx),
             Action::Acknowledge { rank, agent, uuid } => self.acknowledge(rank, agent, uuid),
             Action::Report(input) => self.report(input, ctx),
             Action::Move { pool } => {

@@ -56,9 +56,13 @@ impl StepActor {
         self.send(|broker| &broker.adopt, adopt);
     }
 
-    pub(super) fn kill(&mut self, rank: u32, agent: Option<Seat>) {
-        let task = self.state.task().member(rank);
-        self.send(|broker| &broker.kill, Kill { task, agent });
+    pub(super) fn kill(&mut self, rank: u32, agent: Option<Seat>, ctx: &mut Context<Self>) {
+        let kill = Kill {
+            task: self.state.task().member(rank),
+            agent,
+            observer: ctx.address().recipient(),
+        };
+        self.send(|broker| &broker.kill, kill);
     }
 
     pub(super) fn acknowledge(&mut self, rank: u32, agent: Seat, uuid: Vec<u8>) {
