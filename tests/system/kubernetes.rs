@@ -192,43 +192,63 @@ fn spark_starts_executors_in_pods() {
     ] {
         cluster.kubectl(&arguments.split(' ').collect::<Vec<_>>());
     }
+    let folder = tempfile::tempdir().expect("a folder");
+    let (shared, claim) = (
+        folder.path().join("shared"),
+        folder.path().join("claim.yaml"),
+    );
+    std::fs::create_dir(&shared).expect("our own folder");
+    std::fs::set_permissions(&shared, PermissionsExt::from_mode(0o1777)).expect("our own folder");
+    let size = "accessModes: [ReadWriteMany], storageClassName: ''";
+    let objects = format!(
+        "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: rows}}, \
+         spec: {{{size}, capacity: {{storage: 1Gi}}, hostPath: {{path: {shared:?}}}}}}}\n---\n\
+         {{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: rows}}, \
+         spec: {{{size}, resources: {{requests: {{storage: 1Gi}}}}}}}}"
+    );
+    std::fs::write(&claim, format!("---\n{objects}")).expect("our own folder");
+    cluster.kubectl(&["apply", "-f", &claim.display().to_string()]);
     let pool = cluster.pool("default", "default", "admin") + &Kubernetes::path(&spark.files);
-    let pool = pool + "spark_account = \"spark\"\n";
+    let pool = format!(
+        "{pool}spark_account = 'spark'\nspark = {{ master = 'k8s://{}', shared = '/mnt/spark', claim = 'rows' }}\n",
+        cluster.api()
+    );
     let dev = Dev::with_pools_at(&cluster.host(), &pool);
     let home = spark.ratings.ancestors().find(|it| it.ends_with("pyspark"));
     let file = format!(
         r#"
-count = spark(
-    app = "count.py", master = "k8s://{}", outputs = ["pod"], resources = {{"cpus": 0.5, "mem": "1g"}},
-    retries = 0,
-    conf = {{"spark.executor.instances": "1", "spark.executor.memory": "512m", "spark.executorEnv.SPARK_HOME": "{}",
-            "spark.kubernetes.executor.request.cores": "0.1"}},
+write = spark(
+    app = "write.py", produces = artifact("rows"), cache = True, resources = {{"cpus": 0.5, "mem": "1g"}}, retries = 0,
+    conf = {{"spark.executor.instances": "2", "spark.executor.memory": "512m", "spark.executorEnv.SPARK_HOME": "{}",
+            "spark.kubernetes.executor.request.cores": "0.1", "spark.scheduler.minRegisteredResourcesRatio": "1",
+            "spark.scheduler.maxRegisteredResourcesWaitingTime": "300s"}},
 )
-workflow(name = "count", flow = count)
+count = command(run = "cat $MESON_INPUT_ROWS/part-* | cut -d, -f2 | sort | uniq -c", inputs = {{"rows": write.rows}})
+workflow(name = "count", flow = write >> count)
 "#,
-        cluster.api(),
         home.expect("Spark is a Python package").display()
     );
+    // The tasks of a barrier run at the same time, so each needs an executor.
     let app = r#"
 import os
 from pyspark.sql import SparkSession
-context = SparkSession.builder.getOrCreate().sparkContext
-pods = context.parallelize([1], 1).map(lambda _: os.environ["SPARK_EXECUTOR_POD_NAME"]).collect()
-with open(os.environ["MESON_OUTPUT"], "a") as outputs:
-    outputs.write(f'pod="{pods[0]}"\n')
+numbers = SparkSession.builder.getOrCreate().sparkContext.range(1000, numSlices=2)
+rows = numbers.barrier().mapPartitions(lambda all: [f"{it},{os.environ['SPARK_EXECUTOR_POD_NAME']}" for it in all])
+rows.saveAsTextFile("file://" + os.environ["MESON_ARTIFACT_ROWS"])
 "#;
-    let files = [("count.star", file.as_str()), ("count.py", app)];
+    let files = [("count.star", file.as_str()), ("write.py", app)];
     let run = dev.submit(&dev.workflow("count", &files), &[]);
     let ended = dev.ended(&run, DEADLINE);
     let logs = text(&dev.mesonctl(&["logs", &run]));
     assert_eq!(ended["state"], "succeeded", "{logs}");
-    let count = find_step(&ended, "count").expect("it has run");
-    assert!(
-        count["outputs"]["pod"]
-            .as_str()
-            .is_some_and(|pod| pod.contains("-exec-")),
-        "{count:#}"
-    );
+    let counts = text(&dev.mesonctl(&["logs", &run, "count"]));
+    let is_half = |line: &&str| line.trim().starts_with("500 ") && line.contains("-exec-");
+    assert_eq!(counts.lines().filter(is_half).count(), 2, "{counts}");
+    let owners = std::fs::read_dir(&shared)
+        .expect("our own folder")
+        .flatten();
+    let left = owners.map(|it| std::fs::read_dir(it.path()).expect("a folder").count());
+    assert_eq!(Vec::from_iter(left), [0]);
     leaves_nothing(&cluster);
 }
 

@@ -93,6 +93,9 @@ pub struct External {
     pub version: Digest,
     pub bytes: u64,
     pub files: u64,
+    /// Whether steps get the URL instead of a download.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reference: bool,
 }
 
 /// The rights of a step.
@@ -152,7 +155,7 @@ impl External {
     /// # Errors
     /// [`Error::External`].
     pub fn expect(&self, present: &Self) -> Result<(), Error> {
-        if self == present {
+        if (&self.url, self.version) == (&present.url, present.version) {
             return Ok(());
         }
         let Some(file) = self.path().and_then(newest_file) else {
@@ -271,6 +274,7 @@ impl External {
             version,
             bytes,
             files,
+            is_reference: false,
         }
     }
 }
@@ -363,8 +367,10 @@ impl Access {
 }
 
 async fn list(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
+    // Hadoop's name for the same scheme.
+    let of_hadoop = url.strip_prefix("s3a://").map(|it| format!("s3://{it}"));
     let opened = access
-        .config(url)
+        .config(of_hadoop.as_deref().unwrap_or(url))
         .and_then(|it| Bucket::open(&it, access.is_on_agent));
     let (bucket, prefix) = opened.map_err(|problem| refused(url, problem))?;
     let mut denied = None;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meson_mesos::client::executor::{EnvironmentError, ExecutorEnvironment};
 use meson_protocol::folder::TaskFolder;
-use meson_protocol::{moments, shell};
+use meson_protocol::{moments, shell, spark};
 
 use crate::failure::TaskFailure;
 use crate::process::memory::MemoryPolicy;
@@ -37,6 +37,10 @@ pub struct Settings {
     pub mounts: AllowedMounts,
     /// The Docker network for the containers of a gang (`MESON_EXECUTOR_GANG_NETWORK`).
     pub gang_network: Option<String>,
+    /// The Spark master of steps that name none ([`spark::MASTER_VARIABLE`]).
+    pub spark_master: Option<String>,
+    /// The folder that this machine shares with Spark's workers ([`spark::SHARED_VARIABLE`]).
+    pub spark_shared: Option<PathBuf>,
     /// The id of this executor process. It is a label of its containers.
     pub instance: String,
     /// Whether this process runs only one attempt.
@@ -119,6 +123,8 @@ impl Settings {
             },
             mounts: AllowedMounts::parse(&get(MOUNTS).unwrap_or_default()),
             gang_network: get("MESON_EXECUTOR_GANG_NETWORK"),
+            spark_master: get(spark::MASTER_VARIABLE),
+            spark_shared: get(spark::SHARED_VARIABLE).map(PathBuf::from),
             sandbox,
             instance,
             is_job: false,

@@ -10,7 +10,7 @@ const VOLUME: &str = "cache";
 const MODELS: &str = "meson-models";
 const MODELS_VARIABLE: &str = "XDG_CACHE_HOME";
 
-fn subfolder(owner: &Owner) -> String {
+pub(crate) fn subfolder(owner: &Owner) -> String {
     format!("meson-owner-{}", owner.key())
 }
 

@@ -48,6 +48,7 @@ use meson_actors::BoxError;
 use meson_broker::manager::ResourceManager;
 use meson_broker::{BrokerContext, Pool, Settings};
 
+pub use self::spark::SparkSettings;
 pub use k8s_openapi::api::core::v1::Toleration;
 
 pub use self::nodes::NodeClass;
@@ -89,8 +90,7 @@ pub struct KubernetesPool {
     /// Names of Secrets with credentials for image registries.
     pub pull_secrets: Vec<String>,
     pub service_account: Option<String>,
-    /// The account with which `spark` steps start their own Pods. `None`: Spark runs in the Pod of the step.
-    pub spark_account: Option<String>,
+    pub spark: SparkSettings,
     pub priority_class: Option<String>,
     /// Additional labels of the Pods.
     pub labels: BTreeMap<String, String>,

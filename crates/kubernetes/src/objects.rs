@@ -168,20 +168,12 @@ impl Objects {
             image.clone_from(own);
             payload.spec.kind = LaunchKind::Argv([&program[..], &args[..]].concat());
         }
-        let mut account = None;
-        if let LaunchKind::Spark { master, conf, .. } = &mut payload.spec.kind
-            && self.pool.spark_account.is_some()
-            && master
-                .as_ref()
-                .is_none_or(|master| master.starts_with("k8s:"))
-        {
-            master.get_or_insert_with(|| spark::MASTER.to_owned());
-            spark::use_pods(conf, &self.pool.namespace, &image, &name(&task.task));
-            account.clone_from(&self.pool.spark_account);
-        }
+        let (settings, namespace) = (&self.pool.spark, &self.pool.namespace);
+        let account = settings.use_pods(&mut payload.spec, namespace, &image, &name(&task.task));
         let mut pod = self.pod(&payload.spec, &task.resources, image, class);
         if let Some(spec) = &mut pod.spec {
             cache::mount_models(&payload.spec.owner, spec);
+            settings.add_to(&payload.spec, spec);
             template::mount(spec, &volumes)?;
         }
         let info = TaskInfo {
@@ -547,7 +539,10 @@ mod tests {
                 user: 1000,
                 pull_secrets: Vec::new(),
                 service_account: None,
-                spark_account: Some("spark".to_owned()),
+                spark: crate::SparkSettings {
+                    account: Some("spark".to_owned()),
+                    ..Default::default()
+                },
                 priority_class: None,
                 labels: [(KUEUE_QUEUE.to_owned(), "ml".to_owned())].into(),
                 environment: BTreeMap::new(),

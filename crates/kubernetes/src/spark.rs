@@ -1,33 +1,104 @@
-//! Lets a `spark` step start its executors as Pods.
+//! Lets a `spark` step start its executors as Pods, and share a volume with them.
 
-use std::collections::BTreeMap;
-
-use k8s_openapi::api::core::v1::{Container, Pod};
+use k8s_openapi::api::core::v1::{
+    Container, EnvVar, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume, VolumeMount,
+};
 use meson_core::expression::{Piece, ResolvedText};
+use meson_core::run::{LaunchKind, LaunchSpec};
+use meson_protocol::spark::{MASTER_VARIABLE, SHARED_VARIABLE, is_spark, named_master};
 
+use crate::cache::subfolder;
 use crate::template::{SECRET_FOLDER, STEP};
 
 /// The API server, as Pods see it.
 pub(crate) const MASTER: &str = "k8s://https://kubernetes.default.svc";
 /// The key of the executors' template in the Secret of an attempt.
 pub(crate) const TEMPLATE: &str = "spark-executor.json";
+const VOLUME: &str = "meson-spark";
 
-/// Adds the options that the step has not set. The executors end with `pod`, the Pod of the step.
-pub(crate) fn use_pods(
-    conf: &mut BTreeMap<String, ResolvedText>,
-    namespace: &str,
-    image: &str,
-    pod: &str,
-) {
-    let template = format!("{SECRET_FOLDER}/{TEMPLATE}");
-    for (name, value) in [
-        ("spark.kubernetes.namespace", namespace),
-        ("spark.kubernetes.container.image", image),
-        ("spark.kubernetes.driver.pod.name", pod),
-        ("spark.kubernetes.executor.podTemplateFile", &template),
-    ] {
-        let text = || ResolvedText(vec![Piece::Text(value.to_owned())]);
-        conf.entry(name.to_owned()).or_insert_with(text);
+#[derive(Debug, Clone, Default)]
+pub struct SparkSettings {
+    /// The account with which `spark` steps start their own Pods. `None`: they start none.
+    pub account: Option<String>,
+    /// The master of steps that name none.
+    pub master: Option<String>,
+    /// The path of the folder that a driver shares with its executors.
+    pub shared: Option<String>,
+    /// The claim of that folder. `None`: the pool's template mounts it.
+    pub claim: Option<String>,
+}
+
+impl SparkSettings {
+    /// Adds the options that the step has not set, and returns its account. The executors end with `pod`, the Pod of the step.
+    /// `None`: the step starts no Pods.
+    pub(crate) fn use_pods(
+        &self,
+        step: &mut LaunchSpec,
+        namespace: &str,
+        image: &str,
+        pod: &str,
+    ) -> Option<String> {
+        let account = self.account.clone()?;
+        let named = named_master(step, self.master.as_deref());
+        let named = Some(named.unwrap_or_else(|| MASTER.to_owned()));
+        let named = named.filter(|it| it.starts_with("k8s:"))?;
+        let LaunchKind::Spark { master, conf, .. } = &mut step.kind else {
+            return None;
+        };
+        *master = Some(named);
+        let template = format!("{SECRET_FOLDER}/{TEMPLATE}");
+        for (name, value) in [
+            ("spark.kubernetes.namespace", namespace),
+            ("spark.kubernetes.container.image", image),
+            ("spark.kubernetes.driver.pod.name", pod),
+            ("spark.kubernetes.executor.podTemplateFile", &template),
+        ] {
+            let text = || ResolvedText(vec![Piece::Text(value.to_owned())]);
+            conf.entry(name.to_owned()).or_insert_with(text);
+        }
+        Some(account)
+    }
+
+    /// Gives the Pod of a step that starts Spark the master and the shared folder.
+    pub(crate) fn add_to(&self, step: &LaunchSpec, spec: &mut PodSpec) {
+        let Some(container) = spec.containers.first_mut().filter(|_| is_spark(step)) else {
+            return;
+        };
+        let mut shared = self.shared.clone();
+        if let (Some(path), Some(claim)) = (&mut shared, &self.claim) {
+            // All Pods have the same user, so each gets only the part of its owner.
+            let part = subfolder(&step.owner);
+            *path = format!("{}/{part}", path.trim_end_matches('/'));
+            container
+                .volume_mounts
+                .get_or_insert_default()
+                .push(VolumeMount {
+                    name: VOLUME.to_owned(),
+                    mount_path: path.clone(),
+                    sub_path: Some(part),
+                    ..VolumeMount::default()
+                });
+            spec.volumes.get_or_insert_default().push(Volume {
+                name: VOLUME.to_owned(),
+                persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
+                    claim_name: claim.clone(),
+                    read_only: None,
+                }),
+                ..Volume::default()
+            });
+        }
+        for (name, value) in [
+            (MASTER_VARIABLE, self.master.clone()),
+            (SHARED_VARIABLE, shared),
+        ] {
+            if value.is_some() {
+                container.env.get_or_insert_default().push(EnvVar {
+                    name: name.to_owned(),
+                    value,
+                    ..EnvVar::default()
+                });
+            }
+        }
     }
 }
 

@@ -383,6 +383,7 @@ fn pool(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Result
     let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
     Ok(Pool {
         prices: None,
+        spark: Default::default(),
         name: "default".to_owned(),
         region: String::new(),
         masters: MasterNames(vec![master.url()]),

@@ -6,6 +6,7 @@
 //!   [`files`]: opens such files safely. [`report`]: the files of a report.
 //! * [`curves`]: metrics over time, and their summaries. [`heartbeat`]: silence and stacks of running tasks.
 //! * [`pod`]: the result of an attempt in a Kubernetes Pod. [`worker`]: tasks that run several attempts.
+//!   [`spark`]: the master of a step that starts Spark.
 //! * [`shell`]: the user's environment variables, for steps on the same machine. [`gpus`]: the GPUs of a machine.
 //!   [`stamps`]: the state of other data on that machine.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
@@ -33,6 +34,7 @@ pub mod pod;
 pub mod report;
 pub mod secret;
 pub mod shell;
+pub mod spark;
 pub mod stamps;
 pub mod survival;
 pub mod task;

@@ -85,12 +85,10 @@ def scala(script, args = [], main_class = None, version = None, master = None, c
 # Runs `spark-sql`, and stores the rows that it prints in a file with a header.
 #
 #  * Passes every parameter of the workflow to the query, with its name in lower case.
-#  * Without a hive-site.xml, keeps the catalog in memory. Spark's default is a Derby database in the working directory,
-#    which only one query can use at a time.
 #  * Removes lines before the first row. A statement without rows, such as CREATE VIEW, prints "Response code" or an
 #    empty line as its header.
-#  * Disables Spark's web page, because all queries on an agent would use the same port.
-#  * Puts temporary files of the JVM into the working directory, which is deleted after the attempt.
+#
+# The executor knows these words. It adds the master and the properties, as for `spark`.
 _HIVE = _program("hive")
 
 def hive(query, vars = {}, conf = {}, database = None, outputs = [], **common):
@@ -121,14 +119,17 @@ def hive(query, vars = {}, conf = {}, database = None, outputs = [], **common):
 # The executor replaces this output by the present version of the data.
 _EXTERNAL = """printf 'data={"$external":%s}\\n' "$(cat "$MESON_INPUT_URL")" >> "$MESON_OUTPUT\""""
 
-def external(url, **common):
+def external(url, download = True, **common):
     """Reads the version of data in a bucket or on shared storage. Steps that use the output `data` get its path."""
     for name in ["cache", "inputs", "outputs", "produces"]:
         if common.get(name):
             fail_at(name, "external() cannot use `%s`: it reads the version in each run" % name, help = "remove `%s`" % name)
-    if type(url) == "string" and not url.startswith(("/", "s3://", "gs://", "az://", "${{")):
+    if type(url) == "string" and not url.startswith(("/", "s3://", "s3a://", "gs://", "az://", "${{")):
         fail_at("url", "external() cannot read %r" % url, help = "write an absolute path, or a URL with s3://, gs:// or az://")
-    return command(argv = ["sh", "-c", _EXTERNAL], **(_with("external", common) | {"inputs": {"url": url}, "outputs": ["data"]}))
+    if type(download) != "bool":
+        fail_at("download", "`download` must be True or False, not %r" % download, help = "write download = False")
+    script = _EXTERNAL if download else _EXTERNAL.replace("%s}", '%s,"download":false}')
+    return command(argv = ["sh", "-c", script], **(_with("external", common) | {"inputs": {"url": url}, "outputs": ["data"]}))
 
 def batches(items, size, format = None, header_lines = None, quotes = None, **common):
     """Returns the list for a loop whose iterations get `size` items, rows or files each."""

@@ -67,6 +67,11 @@ impl Layout {
         }
     }
 
+    /// Creates the layout of a task in the sandbox of its executor.
+    pub fn of_task(sandbox: &Path, task: &str) -> Self {
+        Self::on_host(sandbox.join("tasks").join(task))
+    }
+
     /// Returns the layout for a container. The folder is mounted at [`CONTAINER_ROOT`].
     pub fn in_container(&self) -> Self {
         Self {

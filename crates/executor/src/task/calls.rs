@@ -240,16 +240,21 @@ pub(super) async fn report_exception(
     Ok(())
 }
 
-/// Adds the warning that a Python step has written to its run. The log has it too, so a failure does not count.
+/// Adds the warning that a Python step has written to its run.
 pub(super) async fn report_warning(attempt: &Attempt<'_>, secrets: &Secrets) {
     if let Some(text) = take_text(attempt.layout, WARNING, 4 * limits::REASON_BYTES) {
-        let body = json!(Exchange {
-            request: Some(Request::Warn(text)),
-            ..Exchange::default()
-        });
-        let sent = Box::pin(exchange(attempt, &body, secrets));
-        let _ = tokio::time::timeout(REQUEST_TIMEOUT, sent).await;
+        warn(attempt, text, secrets).await;
     }
+}
+
+/// Adds a warning to the run. The log has it too, so a failure does not count.
+pub(super) async fn warn(attempt: &Attempt<'_>, text: String, secrets: &Secrets) {
+    let body = json!(Exchange {
+        request: Some(Request::Warn(text)),
+        ..Exchange::default()
+    });
+    let sent = Box::pin(exchange(attempt, &body, secrets));
+    let _ = tokio::time::timeout(REQUEST_TIMEOUT, sent).await;
 }
 
 /// Returns the answer of a coordinator. `None`: the attempt is not the current one of a function.

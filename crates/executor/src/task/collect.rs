@@ -63,7 +63,10 @@ pub(super) async fn outputs(
     let mut results = Results::new(attempt, layout);
     for (name, value) in parsed.values {
         let value = match value.get(external::KEY).and_then(Value::as_str) {
-            Some(url) => store_version(attempt, secrets, &mut results, url).await?,
+            Some(url) => {
+                let is_reference = value.get(external::DOWNLOAD) == Some(&Value::Bool(false));
+                store_version(attempt, secrets, &mut results, url, is_reference).await?
+            }
             None => upload_files(&mut results, layout, &name, value).await?,
         };
         all.insert(name, value);
@@ -100,6 +103,7 @@ async fn store_version(
     secrets: &Secrets,
     results: &mut Results<'_>,
     url: &str,
+    is_reference: bool,
 ) -> Result<Value, TaskFailure> {
     let access = external::access(attempt, secrets);
     if !access.is_on_agent {
@@ -107,9 +111,10 @@ async fn store_version(
             "cannot read the version of external data for a container; use external()",
         ));
     }
-    let data = External::read(url, &access)
+    let mut data = External::read(url, &access)
         .await
         .map_err(external::failure)?;
+    data.is_reference = is_reference;
     let file = attempt.layout.root().join("external");
     std::fs::write(&file, serde_json::to_vec(&data).unwrap_or_default()).map_err(|error| {
         TaskFailure::infrastructure(format!("cannot write {}: {error}", file.display()))

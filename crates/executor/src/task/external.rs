@@ -14,6 +14,8 @@ use crate::setup::secrets::Secrets;
 
 /// The key of an output for which the executor reads a version: `{"$external": URL}`.
 pub(super) const KEY: &str = "$external";
+/// A further key of that output. With `false`, steps get the URL.
+pub(super) const DOWNLOAD: &str = "download";
 const MAX_DESCRIPTION_BYTES: u64 = 64 << 10;
 
 pub(super) fn access(attempt: &Attempt<'_>, secrets: &Secrets) -> Access {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use meson_artifacts::{BlobRef, BlobSource, Cached, Digest, Error, External, Wanted, fetch_input};
 use meson_core::definition::{KEPT_CHANGES, KEPT_FILES};
 use meson_core::expression::ArtifactRef;
-use meson_core::run::{LaunchKind, LaunchSpec};
+use meson_core::run::LaunchKind;
 
 use super::{Attempt, external, file_order, parts, workdir};
 use crate::attempt::render::{LocalArtifacts, key};
@@ -126,6 +126,10 @@ pub(super) async fn provide(
             path = provided
                 .add_external(attempt, secrets, &data, &folder)
                 .await?;
+            if data.is_reference && data.path().is_none() {
+                // A function would take a file's path for one on this machine.
+                provided.local.parts.insert(key(&artifact), data.url.into());
+            }
         }
         provided.local.paths.insert(key(&artifact), path);
     }
@@ -161,7 +165,8 @@ impl Provided {
     ) -> Result<PathBuf, Error> {
         let (storage, path) = (&attempt.context.storage, folder.join(&artifact.name));
         let mut wanted = Wanted::new(blob, &artifact.name, source.scope());
-        if python::packages(&attempt.payload.spec).as_ref() == Some(artifact) {
+        let is_packages = python::packages(&attempt.payload.spec).as_ref() == Some(artifact);
+        if is_packages && attempt.shared.is_none() {
             wanted.must_be_unchanged = false;
             let packages = storage.cache.get(source, blob, &wanted, now()).await?;
             let path = packages.path().to_owned();
@@ -193,7 +198,7 @@ impl Provided {
         let mut parts = spec.artifacts();
         parts.retain(is_same);
         let is_unused = !spec.used_artifacts().iter().any(is_same);
-        let only_reads = only_reads(spec, cached.path(), is_unused);
+        let only_reads = only_reads(attempt, cached.path(), is_unused);
         let has_only_parts = parts.iter().all(|it| it.as_part().is_some());
         parts.retain(|it| {
             it.as_part()
@@ -228,16 +233,16 @@ impl Provided {
         folder: &Path,
     ) -> Result<PathBuf, TaskFailure> {
         let access = external::access(attempt, secrets);
-        if let Some(path) = data.path() {
+        if data.is_reference || data.path().is_some() {
             // A container sees the path only if it mounts it, and the executor may see other files there.
-            if access.is_on_agent {
+            if access.is_on_agent || data.path().is_none() {
                 let present = External::read(&data.url, &access).await;
                 let data = data.clone();
                 blocking(move || data.expect(&present?))
                     .await?
                     .map_err(external::failure)?;
             }
-            return Ok(path.to_owned());
+            return Ok(PathBuf::from(&data.url));
         }
         let (storage, meter) = (&attempt.context.storage, attempt.coordinators.meter());
         let download = async |path: PathBuf| {
@@ -253,7 +258,7 @@ impl Provided {
             }
             let wanted = data.wanted(&crate::client::downloads::scope(attempt.payload));
             let cached = storage.cache.get_with(&wanted, now(), &download).await?;
-            let only_reads = only_reads(&attempt.payload.spec, cached.path(), false);
+            let only_reads = only_reads(attempt, cached.path(), false);
             self.place(cached, data.bytes, only_reads, path).await
         };
         placed.await.map_err(external::failure)
@@ -288,9 +293,10 @@ impl Provided {
 }
 
 /// Returns whether a step does not change the file or folder at `path`.
-fn only_reads(spec: &LaunchSpec, path: &Path, is_unused: bool) -> bool {
-    // A container has other users, and does not see the cache.
-    if matches!(spec.kind, LaunchKind::Docker { .. }) {
+fn only_reads(attempt: &Attempt<'_>, path: &Path, is_unused: bool) -> bool {
+    let spec = &attempt.payload.spec;
+    // A container and Spark's workers have other users, and do not see the cache.
+    if matches!(spec.kind, LaunchKind::Docker { .. }) || attempt.shared.is_some() {
         return false;
     }
     let calls_function = Python::of(spec) == Some(Python::Function);

@@ -6,27 +6,26 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use meson_core::run::LaunchKind;
+use meson_protocol::spark::is_spark;
 use meson_protocol::task::Started;
 use tokio::net::unix::pipe;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
 
-use super::program::{Plan, not_started, plan};
+use super::program::{not_started, plan};
+use super::spark_launch::Launch;
 use super::supervisor::Supervisor;
-use super::{Attempt, Context, prepare, warm_runner};
-use crate::attempt::masking::Masker;
-use crate::attempt::progress::Progress;
+use super::{Attempt, prepare, spark, warm_runner};
 use crate::attempt::render::LocalArtifacts;
-use crate::attempt::runner::{EndCause, EventSender, RunResult, StopSignal};
+use crate::attempt::runner::{EndCause, RunResult, StopSignal};
 use crate::environment;
 use crate::failure::TaskFailure;
-use crate::process::StepProcess;
 use crate::process::usage::UsageMeter;
+use crate::process::{Program, StepProcess};
+use crate::runtimes::docker;
 use crate::runtimes::reuse::template::Request;
 use crate::runtimes::reuse::warm::Home;
 use crate::runtimes::reuse::{Python, START};
-use crate::runtimes::{docker, spark};
 use crate::setup::secrets::Secrets;
 use crate::telemetry::logs::capture::{Log, copy_pipe};
 
@@ -63,26 +62,30 @@ pub(super) async fn run(
         // A template replaces it.
         Start::Cold | Start::Forked => "cold",
     };
-    let mut plan = tokio::select! {
-        plan = plan(context, spec, artifacts, attempt.layout, &attempt.logs.stderr) => plan?,
-        _ = stop.requested() => return Ok(RunResult::not_started()),
-    };
-    plan.program
-        .env
-        .extend(environment::of_cluster(attempt.payload));
+    let mut program = plan(context, spec, artifacts, attempt.layout)?;
+    program.env.extend(environment::of_cluster(attempt.payload));
     if let Some(folder) = attempt.workdir.in_place.get() {
-        plan.program.directory.clone_from(folder);
+        program.directory.clone_from(folder);
     }
-    plan.program.secrets.clone_from(secrets.variables());
+    program.secrets.clone_from(secrets.variables());
+    if is_spark(spec) {
+        let launch = tokio::select! {
+            launch = Box::pin(Launch::prepare(attempt, program, artifacts)) => launch?,
+            _ = stop.requested() => return Ok(RunResult::not_started()),
+        };
+        let supervisor = Supervisor::new(attempt, stop);
+        return Box::pin(spark::run(attempt, launch, secrets, supervisor)).await;
+    }
     if Python::of(spec).is_some() {
-        plan.program.env.insert(START.to_owned(), name.to_owned());
+        program.env.insert(START.to_owned(), name.to_owned());
     }
-    let supervisor = Supervisor::new(attempt, stop);
+    let mut supervisor = Supervisor::new(attempt, stop);
     let result = match start {
-        Start::Warm(home) => warm_runner::run(attempt, home, &plan.program, supervisor).await,
-        _ => in_new_process(attempt, &plan, start, secrets, supervisor).await,
+        Start::Warm(home) => warm_runner::run(attempt, home, &program, supervisor).await,
+        Start::Forked => forked(attempt, &program, &mut supervisor).await,
+        _ => cold(attempt, &program, &mut supervisor).await,
     };
-    result.map_err(|error| not_started(&plan.program, &error))
+    result.map_err(|error| not_started(&program, &error))
 }
 
 async fn in_container(
@@ -128,71 +131,65 @@ fn open_to(attempt: &Attempt<'_>, container: &mut docker::Container) -> io::Resu
     prepare::open_to_container(attempt.layout, container.user)
 }
 
-async fn in_new_process(
+async fn forked(
     attempt: &Attempt<'_>,
-    Plan {
-        program,
-        spark_port,
-    }: &Plan,
-    start: Start<'_>,
-    secrets: &Secrets,
-    mut supervisor: Supervisor<'_>,
+    program: &Program,
+    supervisor: &mut Supervisor<'_>,
 ) -> io::Result<RunResult> {
-    let Attempt {
-        context,
-        payload,
-        layout,
-        logs,
-        events,
-        ..
-    } = attempt;
-    let (spec, stderr) = (&payload.spec, &logs.stderr);
-    let may_fork = matches!(start, Start::Forked);
-    let mut forked = None;
-    if may_fork {
-        // The imports of a template count as those of the attempt.
-        events.started(Started { url: None }).await;
-        let request = Request {
-            payload,
-            program,
-            layout,
-            sandbox: &context.settings.sandbox,
-            children: &context.children,
-            memory: &context.memory,
-        };
-        forked = match supervisor
-            .before(Box::pin(context.reuse.fork(&request)))
-            .await
-        {
-            Ok(forked) => forked,
-            Err(cause) => {
-                let usage = UsageMeter::default().usage(supervisor.elapsed());
-                return Ok(RunResult { cause, usage });
-            }
-        };
-    }
-    let (_lease, _reservation);
-    let (mut process, [out, err]) = if let Some(forked) = forked {
-        _lease = forked.lease;
-        logs.stdout.append(&forked.printed[0]);
-        stderr.append(&forked.printed[1]);
-        (forked.process, forked.pipes)
-    } else {
-        _reservation = context.reuse.reserve(&spec.resources);
-        let memory = context.memory.limit(spec.resources.mem.0);
-        let (task, children) = (events.task(), &context.children);
-        File::open("/dev/null")
-            .and_then(|empty| StepProcess::spawn(program, empty.as_fd(), task, children, memory))?
+    let context = attempt.context;
+    // The imports of a template count as those of the attempt.
+    attempt.events.started(Started::default()).await;
+    let request = Request {
+        payload: attempt.payload,
+        program,
+        layout: attempt.layout,
+        sandbox: &context.settings.sandbox,
+        children: &context.children,
+        memory: &context.memory,
     };
-    let pipes = [copy(out, logs.stdout.clone()), copy(err, stderr.clone())];
-    if !may_fork {
-        let url = spark_port.map(|port| spark::progress::page(context.host(), port));
-        events.started(Started { url }).await;
+    let fork = Box::pin(context.reuse.fork(&request));
+    match supervisor.before(fork).await {
+        Ok(Some(forked)) => {
+            let _lease = forked.lease;
+            attempt.logs.stdout.append(&forked.printed[0]);
+            attempt.logs.stderr.append(&forked.printed[1]);
+            Ok(until_end(attempt, forked.process, forked.pipes, supervisor).await)
+        }
+        Ok(None) => cold(attempt, program, supervisor).await,
+        Err(cause) => {
+            let usage = UsageMeter::default().usage(supervisor.elapsed());
+            Ok(RunResult { cause, usage })
+        }
     }
-    let spark_progress = spark_port
-        .map(|port| report_spark_progress(context, port, secrets.masker(), (*events).clone()));
+}
+
+/// Runs a program in a new process.
+pub(super) async fn cold(
+    attempt: &Attempt<'_>,
+    program: &Program,
+    supervisor: &mut Supervisor<'_>,
+) -> io::Result<RunResult> {
+    let (context, resources) = (attempt.context, &attempt.payload.spec.resources);
+    let _reservation = context.reuse.reserve(resources);
+    let memory = context.memory.limit(resources.mem.0);
+    let (task, children) = (attempt.events.task(), &context.children);
+    let (process, pipes) = File::open("/dev/null")
+        .and_then(|empty| StepProcess::spawn(program, empty.as_fd(), task, children, memory))?;
+    Ok(until_end(attempt, process, pipes, supervisor).await)
+}
+
+async fn until_end(
+    attempt: &Attempt<'_>,
+    mut process: StepProcess,
+    [out, err]: [OwnedFd; 2],
+    supervisor: &mut Supervisor<'_>,
+) -> RunResult {
+    let (stdout, stderr) = (&attempt.logs.stdout, &attempt.logs.stderr);
+    let pipes = [copy(out, stdout.clone()), copy(err, stderr.clone())];
+    if !attempt.events.has_started() {
+        attempt.events.started(Started::default()).await;
+    }
     let cause = supervisor.until_end(&mut process).await;
-    drop(spark_progress);
     let finished = process.finish().await;
     for mut pipe in pipes.into_iter().flatten() {
         if timeout(READ_REST_WITHIN, &mut pipe).await.is_err() {
@@ -205,27 +202,10 @@ async fn in_new_process(
             "killed {count} background process(es) that still ran at the end of the step"
         ));
     }
-    Ok(RunResult {
+    RunResult {
         cause,
         usage: finished.usage.usage(supervisor.elapsed()),
-    })
-}
-
-/// Reports the progress of a Spark application until the handle is dropped.
-fn report_spark_progress(
-    context: &Context,
-    port: u16,
-    masker: Masker,
-    events: EventSender,
-) -> AbortOnDropHandle<()> {
-    let (client, host) = (context.http.system.clone(), context.host().to_owned());
-    AbortOnDropHandle::new(tokio::spawn(async move {
-        let report = |mut progress: Progress| {
-            progress.message = masker.mask(&progress.message);
-            events.spark_progress(progress);
-        };
-        spark::progress::follow(&client, &host, port, events.task(), report).await;
-    }))
+    }
 }
 
 /// Starts to copy the output of the process to a log.

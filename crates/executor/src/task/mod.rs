@@ -2,6 +2,7 @@
 //!
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
 //! 2. `launch` starts its `program` under a `supervisor`: cold, forked, with the `warm_runner`, or in a container.
+//!    `spark_launch` prepares a Spark application, and `spark` runs it.
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
 //!    The `watchdog` notices if the step hangs. `moments` receives the faults of a chaos test.
 //! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other written files.
@@ -32,6 +33,8 @@ mod reason;
 mod results;
 mod retention;
 mod salvage;
+mod spark;
+mod spark_launch;
 mod start_time;
 mod supervisor;
 mod training;
@@ -40,7 +43,7 @@ mod watchdog;
 mod workdir;
 
 use std::path::Path;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -70,13 +73,14 @@ use crate::failure::{MAYBE_OUT_OF_MEMORY, TaskFailure, from_exit};
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimiter;
 use crate::runtimes::reuse::Reuse;
-use crate::runtimes::reuse::files::Files;
+use crate::runtimes::reuse::files::{Files, Keeps};
 use crate::runtimes::reuse::warm::Home;
+use crate::runtimes::spark::shared::SharedFolder;
 use crate::settings::Settings;
 use crate::setup::gang;
 use crate::setup::gpus::Claim;
 use crate::setup::secrets::Secrets;
-use crate::setup::storage::Storage;
+use crate::setup::storage::{Storage, blocking};
 use crate::telemetry::logs::Logs;
 use crate::telemetry::report::Report;
 
@@ -131,11 +135,13 @@ pub async fn run(
     }
     let gpus = Claim::of(&mut payload.spec, &context.settings).await;
     let sandbox = &context.settings.sandbox;
-    let own_layout = Layout::on_host(sandbox.join("tasks").join(events.task()));
+    let own_layout = Layout::of_task(sandbox, events.task());
     let home = context.reuse.home(&payload, sandbox);
-    let files = match &home {
-        Some(home) => Arc::clone(&home.files),
-        None => Arc::new(context.retention.folder(&payload, own_layout.root())),
+    let shared = SharedFolder::of(&payload, &context.settings);
+    let files = match (&home, &shared) {
+        (Some(home), _) => Arc::clone(&home.files),
+        (None, Some(shared)) => Arc::new(Files::new(shared.root(), Keeps::Folders)),
+        (None, None) => Arc::new(context.retention.folder(&payload, own_layout.root())),
     };
     let logs_folder = sandbox.join("logs").join(events.task());
     let outcome = match open(&context, &payload, &logs_folder, events.task()) {
@@ -169,11 +175,19 @@ pub async fn run(
                         workdir: &Workdir::default(),
                         moments: &moments,
                         abandoned: &Notify::new(),
+                        shared: shared.as_ref(),
+                        is_doubtful: &AtomicBool::new(false),
                     };
                     moments.end(Box::pin(attempt.run(&mut stop)).await).await
                 }
                 Err(outcome) => outcome,
             };
+            if let Some(shared) = shared.clone()
+                && let Ok(Err(error)) = blocking(move || shared.delete()).await
+            {
+                let note = format!("cannot delete this attempt's shared folder: {error}");
+                logs.stderr.note(&note);
+            }
             if let Outcome::Completed(result) = &outcome
                 && let Some(failure) = &result.failure
             {
@@ -197,6 +211,7 @@ pub async fn run(
     let retention = &context.retention;
     let is_reused = match stays_warm {
         Some(stays) => stays,
+        None if shared.is_some() => false,
         None => succeeded && retention.recycle(&payload, &files).await.is_some(),
     };
     if let Some(bytes) = files.project_bytes().filter(|_| !succeeded && !is_reused) {
@@ -258,6 +273,10 @@ struct Attempt<'a> {
     moments: &'a Moments,
     /// Kills the process, whose attempt has already failed.
     abandoned: &'a Notify,
+    /// Contains [`Self::layout`], if Spark's workers must see it.
+    shared: Option<&'a SharedFolder>,
+    /// Whether the results may lack files, so that they must not be cached.
+    is_doubtful: &'a AtomicBool,
 }
 
 impl Attempt<'_> {
@@ -292,10 +311,10 @@ impl Attempt<'_> {
         outcome.result().reads = observing::reads(self, &secrets.masker(), setting, Work::Result)
             .await
             .map(Box::new);
+        // Only a coordinator of release 0.4 sends `files`. It ignores the record.
         if let Outcome::Completed(result) = &mut outcome
-            && self.payload.spec.files.is_some()
+            && (self.payload.spec.files.is_some() || self.is_doubtful.load(Ordering::Relaxed))
         {
-            // Its coordinator has release 0.4, which ignores the record.
             result
                 .outputs
                 .insert(ResultKey::INCOMPLETE.to_owned(), true.into());

@@ -101,6 +101,9 @@ pub(super) async fn download(
         ..
     } = attempt;
     let spec = &payload.spec;
+    if let Some(shared) = attempt.shared.cloned() {
+        blocking(move || shared.create()).await??;
+    }
     let inputs = attempt.home.map(|_| folders(attempt)).unwrap_or_default();
     if !attempt.files.reset_quickly() {
         let (files, inputs) = (Arc::clone(attempt.files), inputs.clone());
@@ -142,6 +145,10 @@ pub(super) async fn download(
         fs::write(&file, text).map_err(|error| {
             TaskFailure::infrastructure(format!("cannot write {}: {error}", file.display()))
         })?;
+    }
+    if let Some(shared) = attempt.shared.cloned() {
+        let opened = blocking(move || shared.open_to_group()).await?;
+        opened.map_err(|error| no_folder(layout.root(), &error))?;
     }
     attempt
         .workdir

@@ -1,11 +1,11 @@
-//! Determines the command and the environment of a process: a shell command, a program or a Spark application.
+//! Determines the command and the environment of a process: a shell command or a program.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_core::definition::IN_IMAGE;
+use meson_core::expression::ResolvedText;
 use meson_core::ids::RunId;
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::shell;
@@ -15,12 +15,10 @@ use crate::attempt::layout::Layout;
 use crate::attempt::render::{LocalArtifacts, Quoting, render};
 use crate::environment;
 use crate::failure::TaskFailure;
-use crate::process::{Program, which};
-use crate::runtimes::spark::{self, find::Spark};
+use crate::process::Program;
 use crate::settings::Settings;
 use crate::setup::library;
 use crate::setup::{python, slurm};
-use crate::telemetry::logs::capture::Log;
 
 type Env = BTreeMap<String, String>;
 
@@ -69,20 +67,13 @@ impl std::fmt::Debug for Inherited {
     }
 }
 
-pub(super) struct Plan {
-    pub(super) program: Program,
-    /// The port of the Spark driver's page. `None` for other steps.
-    pub(super) spark_port: Option<u16>,
-}
-
-/// Determines the command and the environment of a step.
-pub(super) async fn plan(
+/// Determines the command and the environment of a step. [`spark_launch`](super::spark_launch) adds the command of Spark.
+pub(super) fn plan(
     context: &Arc<Context>,
     spec: &LaunchSpec,
     artifacts: &LocalArtifacts,
     layout: &Layout,
-    log: &Log,
-) -> Result<Plan, TaskFailure> {
+) -> Result<Program, TaskFailure> {
     let mut env = context.inherited.of(&spec.task.run, &context.settings);
     slurm::fit_variables(spec, context.settings.is_job, &mut env);
     env.extend(environment::for_step(spec, artifacts, layout)?);
@@ -95,15 +86,7 @@ pub(super) async fn plan(
     python::add_import_path(layout, &mut env);
     python::add_packages(spec, &mut env);
     library::set_variables(&context.settings.library(), &mut env);
-    let mut spark_port = None;
-    // Hive queries are run by spark-sql. It is part of Spark, and often not in PATH.
-    if spec.function == "hive" && which("spark-sql", path_of(&env)).is_none() {
-        let spark = find_spark(None, &env, log).await?;
-        let path = format!("{}/bin:{}", spark.home.display(), path_of(&env));
-        env.insert("PATH".to_owned(), path);
-        set_spark_home(&spark, &mut env);
-    }
-    let plain = |words: &[_]| -> Result<_, _> {
+    let plain = |words: &[ResolvedText]| -> Result<_, _> {
         words
             .iter()
             .map(|word| render(word, Quoting::Plain, artifacts, layout))
@@ -119,18 +102,12 @@ pub(super) async fn plan(
         }
         LaunchKind::Argv(words) => plain(words)?,
         LaunchKind::Function(call) => plain(&LaunchKind::argv_of_function(call))?,
-        LaunchKind::Spark { version, .. } => {
-            let spark = find_spark(version.clone(), &env, log).await?;
-            let port = spark::submit::free_port().map_err(|error| {
-                TaskFailure::infrastructure(format!(
-                    "cannot find a free port for the Spark driver: {error}"
-                ))
-            })?;
-            spark_port = Some(port);
-            set_spark_home(&spark, &mut env);
-            set_temporary_folder(&layout.temporary(), &mut env)?;
-            spark::submit::argv(spec, &spark, port, artifacts, layout)?
-        }
+        // Only for the checks below.
+        LaunchKind::Spark {
+            app, args, conf, ..
+        } => plain(&Vec::from_iter(
+            [app].into_iter().chain(args).chain(conf.values()).cloned(),
+        ))?,
         LaunchKind::Docker { .. } | LaunchKind::Workflow { .. } => {
             return Err(TaskFailure::infrastructure(
                 "cannot run this kind of step as a process; this is a bug in Meson",
@@ -147,47 +124,14 @@ pub(super) async fn plan(
             "cannot start the step: its command contains a NUL character; remove it, or pass the value in a file",
         ));
     }
-    Ok(Plan {
-        program: Program {
-            argv,
-            env,
-            secrets: BTreeMap::new(),
-            directory: layout.work(),
-            read_only: artifacts.read_only.clone(),
-            has_one_pipe: spec.options.one_log,
-        },
-        spark_port,
+    Ok(Program {
+        argv,
+        env,
+        secrets: BTreeMap::new(),
+        directory: layout.work(),
+        read_only: artifacts.read_only.clone(),
+        has_one_pipe: spec.options.one_log,
     })
-}
-
-async fn find_spark(version: Option<String>, env: &Env, log: &Log) -> Result<Spark, TaskFailure> {
-    let env = env.clone();
-    let search = move || spark::find::find(version.as_deref(), &env);
-    let spark = tokio::task::spawn_blocking(search)
-        .await
-        .map_err(|error| TaskFailure::infrastructure(format!("cannot find Spark: {error}")))??;
-    let home = spark.home.display();
-    log.note(&format!("using Spark {} in {home}", spark.version));
-    Ok(spark)
-}
-
-/// Sets the Spark installation, and the Python that belongs to it.
-fn set_spark_home(spark: &Spark, env: &mut Env) {
-    env.insert("SPARK_HOME".to_owned(), spark.home.display().to_string());
-    if let Some(python) = &spark.python {
-        env.entry("PYSPARK_PYTHON".to_owned())
-            .or_insert_with(|| python.display().to_string());
-    }
-}
-
-/// Lets the JVM of Spark write its temporary files to the task folder, which is deleted later.
-fn set_temporary_folder(folder: &Path, env: &mut Env) -> Result<(), TaskFailure> {
-    std::fs::create_dir_all(folder).map_err(|error| {
-        TaskFailure::infrastructure(format!("cannot create {}: {error}", folder.display()))
-    })?;
-    let options = env.entry("SPARK_SUBMIT_OPTS".to_owned()).or_default();
-    *options = format!("\"-Djava.io.tmpdir={}\" {options}", folder.display());
-    Ok(())
 }
 
 fn path_of(env: &Env) -> &str {

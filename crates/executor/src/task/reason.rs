@@ -6,8 +6,9 @@ use std::io::{self, Read};
 
 use meson_core::text::without_middle;
 use meson_protocol::files::open_file;
+use meson_protocol::spark::is_spark;
 
-use super::Attempt;
+use super::{Attempt, spark};
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::REASON;
 use crate::failure::{Exit, TaskFailure, from_exit};
@@ -24,6 +25,11 @@ const NO_TERMINAL: &str =
 pub(super) fn of_exit(attempt: &Attempt<'_>, exit: Exit, secrets: &Secrets) -> Option<TaskFailure> {
     if exit == Exit::Code(0) {
         return None;
+    }
+    if is_spark(&attempt.payload.spec)
+        && let Some(reason) = spark::reason(attempt)
+    {
+        return from_exit(exit, &ending_with("", &attempt.with_short_paths(&reason)));
     }
     let stderr = attempt.with_short_paths(&attempt.logs.stderr.tail());
     // Before the text is changed, which could leave a part of a secret.

@@ -22,6 +22,7 @@ pub(super) struct Supervisor<'a> {
     attempt: &'a Attempt<'a>,
     stop: &'a mut StopSignal,
     started: Instant,
+    timeout: Option<Duration>,
 }
 
 impl<'a> Supervisor<'a> {
@@ -31,6 +32,15 @@ impl<'a> Supervisor<'a> {
             attempt,
             stop,
             started: Instant::now(),
+            timeout: attempt.payload.spec.timeout.map(|it| it.to_std()),
+        }
+    }
+
+    /// For a process that cleans up after the attempt.
+    pub(super) fn without_timeout(attempt: &'a Attempt<'a>, stop: &'a mut StopSignal) -> Self {
+        Self {
+            timeout: None,
+            ..Self::new(attempt, stop)
         }
     }
 
@@ -39,8 +49,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn time_left(&self) -> Option<Duration> {
-        let limit = self.attempt.payload.spec.timeout?;
-        Some(limit.to_std().saturating_sub(self.elapsed()))
+        Some(self.timeout?.saturating_sub(self.elapsed()))
     }
 
     /// Waits for something that comes before the process.

@@ -13,6 +13,7 @@ use super::pool_keys::{
     Packing, check_environment, check_name, default_pool, executor_mem, worker_life_s, yes,
 };
 use super::prices::PoolPrices;
+use super::spark::PoolSpark;
 
 /// A namespace of a Kubernetes cluster.
 #[derive(Debug, Clone, Deserialize)]
@@ -76,6 +77,8 @@ pub(crate) struct KubernetesPool {
     pub(crate) owners: BTreeMap<String, OwnerEntry>,
     #[serde(default)]
     pub(crate) prices: Option<PoolPrices>,
+    #[serde(default)]
+    pub(crate) spark: PoolSpark,
 }
 
 /// The executor, which starts the step in each Pod.
@@ -154,6 +157,7 @@ impl KubernetesPool {
         check_name(&self.name)?;
         terms(&self.owners)?;
         self.executor.cache_variables()?;
+        self.spark.check(true)?;
         for (key, value) in [
             ("pool.namespace", &self.namespace),
             ("pool.image", &self.image),

@@ -12,6 +12,7 @@ use super::masters::{self, CredentialFile, MasterNames, MasterTls, PoolEncoding}
 use super::owners::{OwnerEntry, terms};
 use super::pool_keys::{Packing, check_environment, check_name, default_pool, executor_mem, yes};
 use super::prices::PoolPrices;
+use super::spark::PoolSpark;
 use super::users::{check_mounts, check_users, step_user};
 
 /// A configuration key, and the problem with its value.
@@ -99,6 +100,8 @@ pub(crate) struct Pool {
     pub(crate) owners: BTreeMap<String, OwnerEntry>,
     #[serde(default)]
     pub(crate) prices: Option<PoolPrices>,
+    #[serde(default)]
+    pub(crate) spark: PoolSpark,
 }
 
 /// How fast tasks are launched.
@@ -295,6 +298,7 @@ impl Pool {
         check_environment(&self.environment)?;
         self.circuit_breaker.check()?;
         self.executor.cache_variables()?;
+        self.spark.check(false)?;
         let roles = self
             .owner_roles
             .values()

@@ -28,6 +28,7 @@ mod runs;
 mod sign_on;
 mod slurm;
 mod snapshots;
+mod spark;
 mod stores;
 mod syntax;
 #[cfg(test)]

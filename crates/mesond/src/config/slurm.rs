@@ -14,6 +14,7 @@ use super::pool_keys::{
     Packing, check_environment, check_name, default_pool, executor_mem, worker_life_s, yes,
 };
 use super::prices::PoolPrices;
+use super::spark::PoolSpark;
 use super::users::{check_mounts, container_variables, step_user};
 
 /// A Slurm partition.
@@ -86,6 +87,8 @@ pub(crate) struct SlurmPool {
     pub(crate) owners: BTreeMap<String, OwnerEntry>,
     #[serde(default)]
     pub(crate) prices: Option<PoolPrices>,
+    #[serde(default)]
+    pub(crate) spark: PoolSpark,
 }
 
 /// The executor, which starts tasks on Slurm nodes.
@@ -166,6 +169,7 @@ impl SlurmPool {
         check_name(&self.name)?;
         terms(&self.owners)?;
         self.executor.cache_variables()?;
+        self.spark.check(false)?;
         if self.partition.is_empty() || self.partition.contains([',', ' ']) {
             return Err((
                 "pool.partition",

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use meson_artifacts::{Digest, ParseDigestError, Stores};
-use meson_kubernetes::Results;
+use meson_kubernetes::{Results, SparkSettings};
 use meson_protocol::task::MAX_TASK_BYTES;
 
 use super::settings;
@@ -39,7 +39,12 @@ pub(super) fn pool(
         user: pool.user.into(),
         pull_secrets: pool.pull_secrets.clone(),
         service_account: pool.service_account.clone(),
-        spark_account: pool.spark_account.clone(),
+        spark: SparkSettings {
+            account: pool.spark_account.clone(),
+            master: pool.spark.master.clone(),
+            shared: pool.spark.shared.clone(),
+            claim: pool.spark.claim.clone(),
+        },
         priority_class: pool.priority_class.clone(),
         labels: pool.labels.clone(),
         environment: pool.environment.clone(),

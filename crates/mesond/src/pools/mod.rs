@@ -79,6 +79,7 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
         ))
         // `Pool::check` has validated them.
         .chain(executor.cache_variables().unwrap_or_default())
+        .chain(pool.spark.variables())
         .chain(config.shells.clone().map(|it| (shell::VARIABLE, it)));
     let own = pool.environment.clone().into_iter();
     let variables = own.chain(variables.map(|(name, value)| (name.to_owned(), value)));
@@ -161,6 +162,7 @@ fn slurm_pool(pool: &SlurmPool, config: &Config) -> Result<slurm::SlurmPool, Con
     settings.manager_places = true;
     let users = pool.job_users().map_err(wrong)?;
     let mut executor_variables = pool.executor.cache_variables().map_err(wrong)?;
+    executor_variables.extend(pool.spark.variables());
     executor_variables.extend(config.shells.clone().map(|it| (shell::VARIABLE, it)));
     Ok(slurm::SlurmPool {
         name: pool.name.clone(),

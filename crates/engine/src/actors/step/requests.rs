@@ -181,7 +181,8 @@ impl StepActor {
     }
 
     /// Returns the terms for a worker. `None`: the attempt needs a task of its own, because the task has an image, an
-    /// account, options of `sbatch` or ports of the step. A confined attempt too, because a worker may report to any coordinator.
+    /// account, a volume for Spark, options of `sbatch` or ports of the step. A confined attempt too, because a worker may report
+    /// to any coordinator.
     fn worker_terms(&self, spec: &LaunchSpec) -> Option<WorkerTerms> {
         let (node, pool) = (&self.seed.node, self.state.pool());
         let life = node.options().brokers.as_ref()?.worker_life(pool)?;
@@ -191,7 +192,8 @@ impl StepActor {
         ) && spec.gang.is_single()
             && self.seed.residency.is_anywhere()
             && !spec.env.contains_key(meson_protocol::task::SBATCH)
-            && spec.resources.ports == 0;
+            && spec.resources.ports == 0
+            && !meson_protocol::spark::is_spark(spec);
         let version = node.peer_table().version();
         let pool = pool.to_owned();
         (is_plain && version >= Some(ClusterVersion::WORKERS)).then_some(WorkerTerms {

@@ -96,11 +96,19 @@ fn candidates(env: &BTreeMap<String, String>) -> impl Iterator<Item = (String, O
             ("the pyspark of python3 in PATH".to_owned(), folder)
         }))
         .chain(std::iter::once_with(move || {
-            let folder = which("spark-submit", path)
-                .and_then(|file| std::fs::canonicalize(file).ok())
-                .and_then(|file| Some(file.parent()?.parent()?.to_owned()));
+            let folder = which("spark-submit", path).and_then(|file| above_bin(&file));
             ("spark-submit in PATH".to_owned(), folder)
         }))
+}
+
+fn above_bin(program: &Path) -> Option<PathBuf> {
+    let file = std::fs::canonicalize(program).ok()?;
+    Some(file.parent()?.parent()?.to_owned())
+}
+
+/// Returns the installation that contains a program. `None`: it is a script of the site.
+pub fn home_of(program: &Path) -> Option<PathBuf> {
+    Some(inspect(&above_bin(program)?)?.home)
 }
 
 /// Returns the folder of the pyspark package of a Python.

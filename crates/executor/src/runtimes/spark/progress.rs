@@ -1,6 +1,7 @@
 //! The progress of an application, from the REST API of its driver:
 //! <https://spark.apache.org/docs/latest/monitoring.html#rest-api>.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use reqwest::Client;
@@ -40,20 +41,26 @@ struct Stage {
 /// The driver of an attempt.
 #[derive(Debug, Clone)]
 struct Driver {
-    /// `http://127.0.0.1:port/api/v1/applications/<id>`.
+    /// `http://host:port/api/v1/applications/<id>`.
     api: String,
     port: u16,
 }
 
-/// Calls `report` for each change of the progress. Never returns.
-pub async fn follow(client: &Client, host: &str, port: u16, task: &str, report: impl Fn(Progress)) {
+/// Calls `report` for each change of the progress. `asked` is the driver's host for this agent, and `shown` that for users.
+pub async fn follow(
+    client: &Client,
+    [asked, shown]: [&str; 2],
+    port: u16,
+    task: &str,
+    report: impl Fn(Progress),
+) -> Infallible {
     let driver = loop {
-        match locate(client, port, task).await {
+        match locate(client, asked, port, task).await {
             Some(driver) => break driver,
             None => sleep(READ_EVERY).await,
         }
     };
-    let url = page(host, driver.port);
+    let url = page(shown, driver.port);
     let mut last = None;
     let mut highest = 0;
     loop {
@@ -78,9 +85,9 @@ pub fn page(host: &str, port: u16) -> String {
 }
 
 /// Finds the driver of a task.
-async fn locate(client: &Client, first: u16, task: &str) -> Option<Driver> {
+async fn locate(client: &Client, host: &str, first: u16, task: &str) -> Option<Driver> {
     for port in first..first.saturating_add(PORTS) {
-        let base = format!("http://127.0.0.1:{port}/api/v1/applications");
+        let base = format!("{}/api/v1/applications", page(host, port));
         let Some(applications) = get::<Vec<Application>>(client, &base).await else {
             // Spark uses the first free port, so no driver has a later one.
             return None;

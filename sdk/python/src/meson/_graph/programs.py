@@ -128,16 +128,20 @@ def scala(script: File, args: Words = (), **options: Any) -> Any:
 
 
 @adds_steps
-def external(url: object, **options: Any) -> Any:
-    """Reads the version of data in a bucket or on shared storage. Steps that get the result get its path."""
+def external(url: object, *, download: bool = True, **options: Any) -> Any:
+    """Reads the version of data in a bucket or on shared storage. Steps that get the result get its path.
+
+    With `download=False`, they get the URL of a bucket instead, and read it themselves.
+    """
     for name in options.keys() & {"cache", "inputs", "outputs", "produces"}:
         raise MesonError(f"external(){user_line()} reads the version in each run; remove `{name}`")
-    if isinstance(url, str) and "://" in url and not url.startswith(("s3://", "gs://", "az://")):
+    if isinstance(url, str) and "://" in url and not url.startswith(("s3://", "s3a://", "gs://", "az://")):
         raise MesonError(f"external(){user_line()} cannot read {url}; use a path, or s3://, gs:// or az://")
     if isinstance(url, os.PathLike) or (isinstance(url, str) and "://" not in url and not url.startswith("${{")):
         url = os.path.abspath(os.path.join(flow.recording().folder, url))
     options = {**options, "inputs": {"url": word("url", url)}, "outputs": ["data"]}
-    call = add_step("external", {"command": {"argv": ["sh", "-c", _EXTERNAL]}}, options)
+    script = _EXTERNAL if download else _EXTERNAL.replace("%s}", '%s,"download":false}')
+    call = add_step("external", {"command": {"argv": ["sh", "-c", script]}}, options)
     call.is_external = True
     return Placeholder(call)["data"]
 
