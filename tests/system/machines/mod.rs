@@ -1,46 +1,61 @@
-//! Separate machines. `separation` checks them with the shell, and `cluster` installs Meson on them.
+//! Separate machines. `separation` checks them with the shell, `cluster` installs Meson on them, and `spark` adds a Spark cluster.
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod cluster;
 mod separation;
+mod spark;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use meson_launcher::machines::{Machine, Network, Setup};
+use meson_launcher::machines::{Cluster, Machine, Network, Plan, Setup};
 use meson_tests::{DEADLINE, binaries, needs, text, wait_for};
+
+fn can_have_machines() -> bool {
+    needs::as_root() && needs::program("ip")
+}
+
+/// A cluster with its folder.
+struct Apart {
+    cluster: Cluster,
+    _folder: tempfile::TempDir,
+}
+
+impl Apart {
+    fn start(plan: Plan) -> Option<Self> {
+        can_have_machines().then(|| {
+            let (folder, programs) = (tempfile::tempdir().unwrap(), binaries());
+            Self {
+                cluster: Cluster::start(folder.path(), &Plan { programs, ..plan }).unwrap(),
+                _folder: folder,
+            }
+        })
+    }
+}
 
 /// Declare it before its machines, so that they end first.
 struct Room {
     network: Arc<Network>,
-    folder: tempfile::TempDir,
+    _folder: tempfile::TempDir,
 }
 
 impl Room {
     /// `None`: this host cannot have machines.
     fn new() -> Option<Self> {
-        (needs::as_root() && needs::program("ip")).then(|| {
+        can_have_machines().then(|| {
             let folder = tempfile::tempdir().unwrap();
             let network = Network::new(folder.path(), &[binaries()]).unwrap();
-            Self { network, folder }
+            Self {
+                network,
+                _folder: folder,
+            }
         })
     }
 
     fn machine(&self, name: &str, mounts: &[&Path]) -> Machine {
-        let setup = Setup {
-            mounts: mounts.iter().map(PathBuf::from).collect(),
-            ..Setup::default()
-        };
-        Machine::start(&self.network, name, setup).unwrap()
-    }
-
-    /// Creates a folder that machines can mount.
-    fn volume(&self, name: &str) -> PathBuf {
-        let folder = self.folder.path().join(name);
-        std::fs::create_dir(&folder).unwrap();
-        folder
+        Machine::start(&self.network, name, Setup::with_mounts(mounts)).unwrap()
     }
 }
 

@@ -16,7 +16,7 @@ const SERVER: &str = r#"perl -MIO::Socket -e '
 #[test]
 fn machines_share_only_their_mounts() {
     let Some(room) = Room::new() else { return };
-    let shared = room.volume("shared");
+    let shared = room.network.volume("shared").unwrap();
     let [mut one, two] = ["one", "two"].map(|it| room.machine(it, &[&shared]));
     let setup = Setup {
         variables: [("COLOR".to_owned(), "red".to_owned())].into(),
@@ -99,7 +99,7 @@ fn power_cut_ends_all_processes_and_closes_no_socket() {
 #[test]
 fn machine_returns_empty_or_with_another_setup() {
     let Some(room) = Room::new() else { return };
-    let shared = room.volume("shared");
+    let shared = room.network.volume("shared").unwrap();
     let (mut server, client) = (
         room.machine("server", &[&shared]),
         room.machine("client", &[]),

@@ -29,12 +29,23 @@ pub struct Setup {
     pub variables: BTreeMap<String, String>,
 }
 
+impl Setup {
+    pub fn with_mounts(mounts: &[impl AsRef<Path>]) -> Self {
+        Self {
+            mounts: mounts.iter().map(|it| it.as_ref().to_owned()).collect(),
+            ..Self::default()
+        }
+    }
+}
+
 /// Dropping it cuts its power. During a panic, it prints the ends of its logs.
 pub struct Machine {
     pub name: String,
     /// Changes apply at the next [`Self::power_on`].
     pub setup: Setup,
     network: Arc<Network>,
+    /// The servers that start with the machine.
+    services: Vec<(String, Arc<Command>)>,
     running: Option<Running>,
 }
 
@@ -58,6 +69,7 @@ impl Machine {
             name: name.to_owned(),
             setup,
             network: Arc::clone(network),
+            services: Vec::new(),
             running: None,
         };
         ensure!(
@@ -79,11 +91,14 @@ impl Machine {
         self.folder().join("disk").join(below_root)
     }
 
-    /// Starts the machine without any process.
+    /// Starts the machine, and the servers of [`Self::enable`].
     pub fn power_on(&mut self) -> Result<()> {
         ensure!(self.running.is_none(), "{} is on already", self.name);
         let running = self.boot();
         self.running = Some(running.with_context(|| format!("cannot start {}", self.name))?);
+        for (name, command) in self.services.clone() {
+            self.serve(&name, &command)?;
+        }
         Ok(())
     }
 
@@ -143,6 +158,11 @@ impl Machine {
         self.inside(command, |it| Ok(it.output()?))
     }
 
+    /// Runs a command that must succeed.
+    pub fn run(&self, command: &Command) -> Result<String> {
+        self.inside(command, crate::run)
+    }
+
     /// Starts a server in the same way. It replaces an earlier process with this name.
     pub fn serve(&mut self, name: &str, command: &Command) -> Result<&mut Process> {
         self.running_mut()?.processes.remove(name);
@@ -151,12 +171,28 @@ impl Machine {
         Ok(entry.or_insert(process))
     }
 
+    /// Starts a server now, and again each time the power comes on.
+    pub fn enable(&mut self, name: &str, command: Command) -> Result<()> {
+        self.serve(name, &command)?;
+        self.services.push((name.to_owned(), Arc::new(command)));
+        Ok(())
+    }
+
+    pub(super) fn network_namespace(&self) -> Result<File> {
+        Ok(File::open(self.running()?.init.file("ns/net"))?)
+    }
+
     pub fn process(&mut self, name: &str) -> Option<&mut Process> {
         self.running.as_mut()?.processes.get_mut(name)
     }
 
     fn log(&self, name: &str) -> PathBuf {
         self.folder().join(format!("{name}.log"))
+    }
+
+    fn running(&self) -> Result<&Running> {
+        let running = self.running.as_ref();
+        running.with_context(|| format!("{} is off", self.name))
     }
 
     fn running_mut(&mut self) -> Result<&mut Running> {
@@ -170,8 +206,7 @@ impl Machine {
         command: &Command,
         start: impl FnOnce(&mut Command) -> Result<T> + Send,
     ) -> Result<T> {
-        let running = self.running.as_ref();
-        let running = running.with_context(|| format!("{} is off", self.name))?;
+        let running = self.running()?;
         let mut inside = running.init.enter(&ENTERED);
         inside.envs(&running.variables);
         for (name, value) in command.get_envs() {

@@ -57,6 +57,13 @@ impl Network {
         Ok(Ipv4Addr::new(SUBNET[0], SUBNET[1], SUBNET[2], last + 1))
     }
 
+    /// Creates a folder that machines can mount.
+    pub fn volume(&self, name: &str) -> Result<PathBuf> {
+        let folder = self.folder.join("volumes").join(name);
+        fs::create_dir_all(&folder)?;
+        Ok(folder)
+    }
+
     /// Returns the folder with the file `hosts`, which all machines read.
     pub(super) fn names_folder(&self) -> PathBuf {
         self.folder.join("names")
