@@ -228,7 +228,7 @@ const PYTHON_FOR_TESTS: &[&str] = &[
 pub(crate) struct Tools {
     /// `PATH` that begins with the Python environment and Spark.
     pub(crate) path: OsString,
-    venv: PathBuf,
+    pub(crate) venv: PathBuf,
     /// The Docker engine, if this program started it. It ends with this value.
     docker: Option<Engine>,
 }

@@ -33,6 +33,7 @@ pub(super) fn with_tools(install: fn() -> anyhow::Result<Tools>) -> anyhow::Resu
             "meson-executor",
             "minimesos",
             "meson-harness",
+            "meson-launcher",
         ] {
             build.args(["--package", package]);
         }

@@ -1,9 +1,12 @@
 //! `cargo xtask demo`: runs the recommendation pipeline on a local coordinator. With `--cluster`, it runs on
-//! three coordinators, one of which is killed meanwhile ([`cluster`]). [`build`] shows the progress of the build, and
+//! three coordinators, one of which is killed meanwhile ([`cluster`]). They are [`machines`] if possible, and otherwise
+//! [`processes`]. [`build`] shows the progress of the build, and
 //! [`result`] the errors of the models. With `--regions`, a program of the harness takes a region away from a training.
 
 mod build;
 mod cluster;
+mod machines;
+mod processes;
 mod result;
 
 use std::fs::File;
@@ -12,7 +15,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -23,6 +26,17 @@ use crate::tools::Tools;
 
 /// The profile in `Cargo.toml` with the shortest first build.
 const PROFILE: &str = "demo";
+
+/// Pause between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Three coordinators at the ports 7071 to 7073, with their agents.
+trait Servers {
+    /// Returns what they are, and how a coordinator is ended.
+    fn describe(&self) -> [&'static str; 2];
+    fn start_node(&mut self, node: u64) -> anyhow::Result<()>;
+    fn end_node(&mut self, node: u64) -> anyhow::Result<()>;
+}
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -35,8 +49,8 @@ pub(crate) struct Options {
     /// Delete the data of earlier demos first.
     #[arg(long)]
     fresh: bool,
-    /// Use three coordinators and two agents, and kill the coordinator that leads the pipeline. Always
-    /// starts with empty data.
+    /// Use three coordinators and two agents, and kill the coordinator that leads the pipeline. As root, they are separate
+    /// machines, with a Spark cluster. Always starts with empty data.
     #[arg(long, conflicts_with_all = ["fresh", "http"])]
     cluster: bool,
     /// Use three regions, each with a store and a pool. A training loses its whole region, and finishes in another one.
@@ -179,4 +193,14 @@ impl Drop for Coordinator {
         let _ = shell::succeeds(program("kill").arg(self.process.id().to_string()));
         let _ = self.process.wait();
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "measures real time")]
+fn moment() -> Instant {
+    Instant::now()
+}
+
+#[expect(clippy::disallowed_methods, reason = "waits for other processes")]
+fn pause() {
+    std::thread::sleep(CHECK_INTERVAL);
 }
