@@ -3,6 +3,7 @@
 //! * `layout`: files and configurations. * `reading`: metrics. * `pods`: a Kubernetes cluster in place of Mesos.
 //! * `disk`: a disk that can be full. * `clocks`: a clock that can be set.
 //! * `outages`: takes disks, pools and the store away, with `syncs` and `relay`.
+//! * `power`: ends a coordinator without closing its sockets.
 //! * `local_files`: files that steps pass through the disk of an agent. `syscalls` lets the harness see them.
 //! * `group`: a command of the user.
 //!
@@ -16,6 +17,7 @@ mod local_files;
 mod membership;
 mod outages;
 mod pods;
+mod power;
 mod reading;
 mod relay;
 mod syncs;
@@ -51,7 +53,9 @@ pub use self::{
     clocks::library as clock_library, disk::SmallDisk, layout::Directory, reading::Reading,
     view::Leaders,
 };
-pub(crate) use self::{group::ProcessGroup, local_files::LocalFiles, syncs::SyncDelay};
+pub(crate) use self::{
+    group::ProcessGroup, local_files::LocalFiles, power::SilentSockets, syncs::SyncDelay,
+};
 
 /// Pause between two checks of a state.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);

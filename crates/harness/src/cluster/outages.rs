@@ -1,11 +1,11 @@
-//! Takes disks, pools and the store away from the coordinators, and files from steps.
+//! Takes power, disks, pools and the store away from the coordinators, and files from steps.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-use super::{Cluster, LocalFiles};
+use super::{Cluster, LocalFiles, SilentSockets};
 use crate::settings::Settings;
 
 impl Cluster {
@@ -31,6 +31,15 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Kills a coordinator so that its peers get no packet. Drop the result before its next start.
+    pub(crate) async fn cut_power(&mut self, node: u64) -> Result<SilentSockets> {
+        let process = self.pid(node);
+        let sockets =
+            SilentSockets::of(process.with_context(|| format!("node {node} does not run"))?);
+        self.kill_node(node).await?;
+        sockets
     }
 
     /// Lets each sync of a coordinator take this time.

@@ -38,7 +38,7 @@ mod workers;
 
 use meson_core::definition::Replication;
 
-use crate::cluster::SyncDelay;
+use crate::cluster::{SilentSockets, SyncDelay};
 use crate::load::DATA;
 use crate::settings::{Distance, Group, OwnWorkflows, Settings, Snapshots, Timing};
 
@@ -54,6 +54,7 @@ pub enum Scenario {
     LeaderKill,
     RandomKill,
     KillAll,
+    PowerCut,
     Pause,
     ClockJump,
     PartitionHalves,
@@ -95,10 +96,11 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 42] = [
         Self::LeaderKill,
         Self::RandomKill,
         Self::KillAll,
+        Self::PowerCut,
         Self::Pause,
         Self::ClockJump,
         Self::PartitionHalves,
@@ -169,6 +171,7 @@ impl Scenario {
             Self::LeaderKill => "leader-kill",
             Self::RandomKill => "random-kill",
             Self::KillAll => "kill-all",
+            Self::PowerCut => "power-cut",
             Self::Pause => "pause",
             Self::ClockJump => "clock-jump",
             Self::PartitionHalves => "partition-halves",
@@ -222,6 +225,9 @@ impl Scenario {
             }
             Self::KillAll => {
                 "SIGKILL for all coordinators at once: acknowledged runs are on disk and continue after the restart"
+            }
+            Self::PowerCut => {
+                "the leader ends in silence, and its connections stay open: the others take over its runs, which continue"
             }
             Self::Pause => {
                 "SIGSTOP for the leader, SIGCONT after its successor was elected: the old leader changes nothing"
@@ -546,6 +552,7 @@ impl Scenario {
                         !matches!(
                             one,
                             Self::ClockJump
+                                | Self::PowerCut
                                 | Self::Partitions
                                 | Self::Mixed
                                 | Self::Failovers
@@ -645,6 +652,9 @@ impl Scenario {
                 "SeaweedFS is missing: use `cargo xtask chaos` in the source tree, with micromamba"
                     .to_owned(),
             );
+        }
+        if self == Self::PowerCut && !SilentSockets::are_possible() {
+            return Some("this system does not allow pidfd_getfd, which keeps the sockets of a killed process open".to_owned());
         }
         if matches!(self, Self::DiskStall | Self::DiskSlow) && !SyncDelay::is_possible() {
             return Some("this system does not allow seccomp filters with a listener".to_owned());

@@ -49,6 +49,23 @@ async fn kill(stage: &mut Stage, node: u64) -> Result<()> {
     Ok(())
 }
 
+/// Cuts the power of the leader.
+pub(super) async fn power_cut(stage: &mut Stage) -> Result<()> {
+    let node = stage.leader().await;
+    stage.has_work(node).await?;
+    stage.fault(
+        FaultKind::Kill,
+        &[node],
+        format!("node {node} loses its power"),
+    );
+    let sockets = stage.cluster.cut_power(node).await?;
+    stage.hold_without(&Loss::of(&[node])).await?;
+    drop(sockets);
+    stage.cluster.start_node(node)?;
+    stage.healed(format!("node {node} was started again"));
+    Ok(())
+}
+
 /// Kills all nodes.
 pub(super) async fn kill_all(stage: &mut Stage) -> Result<()> {
     let nodes = stage.cluster.running();

@@ -21,7 +21,7 @@ use super::{
     kubernetes::kubernetes,
     layout::{layout, predict},
     networks::{flapping, isolate_leader, lossy, one_way, partition_halves},
-    processes::{clock_jump, kill_all, leader_kill, majority_kill, pause, random_kill},
+    processes::{clock_jump, kill_all, leader_kill, majority_kill, pause, power_cut, random_kill},
     regions::regions,
     resources::{
         SMALL_DISK, agent_kill, disk_full, executor_kill, master_restart, pool_cut, store_cut,
@@ -334,6 +334,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::LeaderKill => leader_kill(stage).await,
         Scenario::RandomKill => random_kill(stage).await,
         Scenario::KillAll => kill_all(stage).await,
+        Scenario::PowerCut => power_cut(stage).await,
         Scenario::Pause => pause(stage).await,
         Scenario::ClockJump => clock_jump(stage).await,
         Scenario::PartitionHalves => partition_halves(stage).await,
