@@ -14,6 +14,7 @@
 //! * [`project`]: edits in a large project.
 //! * [`batches`]: a table in batches beside a plain loop.
 //! * [`scripts`]: metrics and searches beside MLflow and Optuna, dynamic workflows beside Prefect and Temporal, and scripts beside `sh`.
+//! * [`spark`]: a Spark step on separate machines, beside `spark-submit`.
 //! * [`torch`]: a gang of PyTorch on each kind of pool.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
@@ -41,6 +42,7 @@ mod python;
 mod retention;
 mod scripts;
 mod slurm;
+mod spark;
 mod torch;
 mod usage;
 mod workers;
@@ -62,7 +64,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 33] = [
+const PARTS: [&str; 34] = [
     "matching",
     "offers",
     "scale",
@@ -82,6 +84,7 @@ const PARTS: [&str; 33] = [
     "dynamic",
     "awaiting",
     "chains",
+    "spark",
     "torch",
     "history",
     "retention",
@@ -291,6 +294,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "chaos" => chaos::measure(table, plan)?,
         "batches" => batches::measure(table, plan)?,
         "training" | "dynamic" | "awaiting" | "chains" => scripts::measure(part, table)?,
+        "spark" => spark::measure(table, plan)?,
         "torch" => torch::measure(table)?,
         "history" => history::measure(table, data, options.runs)?,
         "retention" => retention::measure(table, data, options.runs)?,

@@ -85,6 +85,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     {
         Tools::new()?.install(slurm)?;
     }
+    if !selects || names("spark") {
+        let mut tools = Tools::new()?;
+        let mut needed = ["spark", "ip"].into_iter().filter_map(Tool::named);
+        needed.try_for_each(|it| tools.install(it))?;
+        bench.env("MESON_SPARK_PYTHON", &tools.venv);
+    }
     if !selects || names("awaiting") {
         let programs = setup::conda("temporal", &["temporalio-cli"], "temporal")?;
         bench.env(
