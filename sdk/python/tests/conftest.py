@@ -83,6 +83,30 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         cluster.stop()
 
 
+@pytest.fixture(scope="module")
+def machines(tmp_path_factory):
+    from apart import Machines
+
+    machines = Machines(tmp_path_factory.mktemp("machines"))
+    yield machines
+    machines.stop()
+
+
+@pytest.fixture(params=["dev", "machines"])
+def restartable(request, tmp_path):
+    """A cluster whose coordinator a test may kill, and a folder that its steps see."""
+    if request.param == "machines":
+        machines = request.getfixturevalue("machines")
+        yield machines, machines.shared_folder()
+        return
+    cluster = Cluster(tmp_path, "dev", "--http", "ADDRESS", "--data", "data", "--resources", "cpus:2;mem:16384")
+    try:
+        cluster.wait()
+        yield cluster, tmp_path
+    finally:
+        cluster.stop()
+
+
 @pytest.fixture(scope="session")
 def bytecode(tmp_path_factory):
     """Compiles IPython and the package in `mesonctl` once. Projects write no bytecode: tests edit files quickly."""

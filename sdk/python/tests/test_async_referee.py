@@ -9,7 +9,6 @@ import os
 import warnings
 
 import pytest
-from conftest import Cluster
 from dynamic import import_text, noted, until
 from generated_async import generate
 
@@ -20,12 +19,12 @@ pytestmark = pytest.mark.filterwarnings("ignore::RuntimeWarning", "ignore::UserW
 
 
 class Trial:
-    def __init__(self, folder, seed):
-        self.folder, self.seed, self.program = folder, seed, generate(seed)
-        plain = import_text(folder, self.program.plain(folder / f"plain-{seed}", HANG))
+    def __init__(self, folder, logs, seed):
+        self.logs, self.seed, self.program = logs, seed, generate(seed)
+        plain = import_text(folder, self.program.plain(logs / f"plain-{seed}", HANG))
         result = plain.flow(eval(self.program.value, vars(plain)))
         self.expected = asyncio.run(result) if inspect.iscoroutine(result) else result
-        self.flow = import_text(folder, self.program.decorated(folder / f"log-{seed}", HANG)).flow
+        self.flow = import_text(folder, self.program.decorated(logs / f"log-{seed}", HANG)).flow
         self.warnings = set()
 
     def watched(self, function, **arguments):
@@ -42,28 +41,24 @@ class Trial:
         if self.program.warning:
             assert found and all(self.program.warning in it and ".py:" in it for it in found), (self.seed, found)
         else:
-            own, plain = (sorted(noted(self.folder, f"{it}-{self.seed}")) for it in ("log", "plain"))
+            own, plain = (sorted(noted(self.logs, f"{it}-{self.seed}")) for it in ("log", "plain"))
             assert (result, own, found) == (self.expected, plain, set()), self.seed
 
 
 def test_local_runs_equal_plain_python(tmp_path):
     for seed in range(FIRST, FIRST + 32 * FACTOR):
-        trial = Trial(tmp_path, seed)
+        trial = Trial(tmp_path, tmp_path, seed)
         trial.check(trial.watched(trial.flow.local, given=trial.program.text))
 
 
-def test_runs_equal_plain_python_despite_kills(tmp_path, monkeypatch):
-    cluster = Cluster(tmp_path, "dev", "--http", "ADDRESS", "--data", "data", "--resources", "cpus:2;mem:16384")
+def test_runs_equal_plain_python_despite_kills(restartable, tmp_path, monkeypatch):
+    cluster, logs = restartable
     monkeypatch.setenv("MESON_URL", cluster.url)
-    try:
-        cluster.wait()
-        for first in range(FIRST, FIRST + 8 * FACTOR, 8):
-            trials = [Trial(tmp_path, seed) for seed in range(first, first + 8)]
-            runs = [it.watched(it.flow.submit, given=it.program.text) for it in trials]
-            until(lambda last=runs[-1]: last._view()["steps"][1:] or last.state != "running")
-            cluster.kill_and_restart()
-            for trial, run in zip(trials, runs):
-                trial.check(trial.watched(run.wait, timeout=HANG / 2, show=False))
-            assert any(run._view()["steps"][0]["attempts"] > 1 for run in runs)
-    finally:
-        cluster.stop()
+    for first in range(FIRST, FIRST + 8 * FACTOR, 8):
+        trials = [Trial(tmp_path, logs, seed) for seed in range(first, first + 8)]
+        runs = [it.watched(it.flow.submit, given=it.program.text) for it in trials]
+        until(lambda last=runs[-1]: last._view()["steps"][1:] or last.state != "running")
+        cluster.kill_and_restart()
+        for trial, run in zip(trials, runs):
+            trial.check(trial.watched(run.wait, timeout=HANG / 2, show=False))
+        assert any(run._view()["steps"][0]["attempts"] > 1 for run in runs)

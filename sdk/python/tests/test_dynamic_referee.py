@@ -6,7 +6,6 @@ MESON_TEST_SEEDS multiplies the number of programs.
 import os
 import random
 
-from conftest import Cluster
 from dynamic import import_text, noted, until
 from generated import generate
 
@@ -36,33 +35,29 @@ def outcome():
 """
 
 
-def programs(folder, seed):
+def programs(folder, logs, seed):
     """Returns the outcome and the executions of plain Python, and the workflow."""
     program, lines = generate(seed), random.Random(seed).sample(range(2, 16), 2)
     decorator = "@workflow(dynamic=True)"
-    plain = program.plain(folder / f"plain-{seed}") + _AROUND.format(workflow="", lines=lines)
-    text = program.decorated(folder / f"log-{seed}", decorator) + _AROUND.format(workflow=decorator, lines=lines)
-    return (import_text(folder, plain).outcome(), noted(folder, f"plain-{seed}")), import_text(folder, text).outcome
+    plain = program.plain(logs / f"plain-{seed}") + _AROUND.format(workflow="", lines=lines)
+    text = program.decorated(logs / f"log-{seed}", decorator) + _AROUND.format(workflow=decorator, lines=lines)
+    return (import_text(folder, plain).outcome(), noted(logs, f"plain-{seed}")), import_text(folder, text).outcome
 
 
 def test_local_runs_equal_plain_python(tmp_path):
     for seed in range(100 * FACTOR):
-        expected, workflow = programs(tmp_path, seed)
+        expected, workflow = programs(tmp_path, tmp_path, seed)
         assert (workflow.local().result, noted(tmp_path, f"log-{seed}")) == expected, seed
 
 
-def test_runs_equal_plain_python_despite_kills(tmp_path, monkeypatch):
-    cluster = Cluster(tmp_path, "dev", "--http", "ADDRESS", "--data", "data", "--resources", "cpus:2;mem:4096")
+def test_runs_equal_plain_python_despite_kills(restartable, tmp_path, monkeypatch):
+    cluster, logs = restartable
     monkeypatch.setenv("MESON_URL", cluster.url)
-    try:
-        cluster.wait()
-        for first in range(0, 8 * FACTOR, 8):
-            all = {seed: programs(tmp_path, seed) for seed in range(first, first + 8)}
-            runs = {seed: workflow.submit() for seed, (_, workflow) in all.items()}
-            until(lambda last=first + 7: noted(tmp_path, f"log-{last}"))
-            cluster.kill_and_restart()
-            for seed, run in runs.items():
-                assert (run.result, noted(tmp_path, f"log-{seed}")) == all[seed][0], seed
-            assert any(run._view()["steps"][0]["attempts"] > 2 for run in runs.values())
-    finally:
-        cluster.stop()
+    for first in range(0, 8 * FACTOR, 8):
+        all = {seed: programs(tmp_path, logs, seed) for seed in range(first, first + 8)}
+        runs = {seed: workflow.submit() for seed, (_, workflow) in all.items()}
+        until(lambda last=first + 7: noted(logs, f"log-{last}"))
+        cluster.kill_and_restart()
+        for seed, run in runs.items():
+            assert (run.result, noted(logs, f"log-{seed}")) == all[seed][0], seed
+        assert any(run._view()["steps"][0]["attempts"] > 2 for run in runs.values())

@@ -32,6 +32,11 @@ QUICK_SEEDS = [
     195,  # `finally` removes the shared folder
     393,  # the class of an argument changes
 ]
+APART_SEEDS = [
+    4,  # a graph lists a folder
+    69,  # the helpers of two scripts change
+    112,  # `with` removes the shared folder
+]
 WAYS = ("retry", "from", "cache")
 FAILED = "the run fails"
 TIMEOUT_SECONDS = 300
@@ -76,13 +81,20 @@ WARM_UP = """
 """
 
 
-def seeds() -> list[int]:
+def seeds(quick: list[int]) -> list[int]:
     if "MESON_SEEDS" in os.environ:
         ranges = [it.split("-") for it in os.environ["MESON_SEEDS"].split(",")]
         return [seed for it in ranges for seed in range(int(it[0]), int(it[-1]) + 1)]
     if "MESON_EXAMPLES" in os.environ:
         return list(range(25 * int(os.environ["MESON_EXAMPLES"])))
-    return QUICK_SEEDS
+    return quick
+
+
+def fits_a_cluster(seed: int) -> bool:
+    """Returns whether only the project changes. Agents lack the user's shell and library, and do not compare outside data."""
+    case = generate(seed)
+    needs_laptop = case.variables(case.before) or case.variables(case.after) or any(it.uses_library for it in case.steps)
+    return not needs_laptop and not any(it.is_outside for it in case.changes(case.after))
 
 
 class Copy:
@@ -195,13 +207,28 @@ def totals(pytestconfig):
             print(f"{way}: {counts[way, 'wrong']} wrong results, {repeats}")
 
 
-@pytest.mark.parametrize("seed", seeds())
+@pytest.mark.parametrize("seed", seeds(QUICK_SEEDS))
 def test_continued_run_equals_fresh_run(seed, cluster, compiled, tmp_path, monkeypatch, totals):
     monkeypatch.setenv("MESON_URL", cluster.url)
+    compare(seed, cluster.url, tmp_path, tmp_path, totals)
+
+
+@pytest.mark.parametrize("seed", list(filter(fits_a_cluster, seeds(APART_SEEDS))))
+def test_continued_run_equals_fresh_run_on_machines(seed, machines, tmp_path, monkeypatch, totals):
+    monkeypatch.setenv("MESON_URL", machines.url)
+    compare(seed, machines.url, tmp_path, machines.shared_folder(), totals)
+
+
+def compare(seed: int, url: str, tmp_path: Path, shared: Path, totals: Counter) -> None:
+    """The projects are in `tmp_path`, and the files around them in `shared`."""
     case = generate(seed)
 
     def copy(name):
-        return Copy(case, tmp_path / name, f"referee-{seed}-{name}", cluster.url)
+        if shared != tmp_path:
+            for folder in tmp_path, shared:
+                (folder / name).mkdir()
+            (shared / name / "project").symlink_to(tmp_path / name)
+        return Copy(case, shared / name, f"referee-{seed}-{name}", url)
 
     fresh = copy("fresh").run_plainly(case.after)
     fresh_of_retry = fresh if case.retried == case.after else copy("fresh-retry").run_plainly(case.retried)

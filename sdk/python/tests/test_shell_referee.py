@@ -104,6 +104,11 @@ def test_chain_equals_the_shell_despite_a_killed_agent(seed, fragile, bytecode, 
     compare(seed, fragile, tmp_path, monkeypatch, kills=True)
 
 
+@pytest.mark.parametrize("seed", range(SEEDS) or [2])
+def test_chain_equals_the_shell_on_machines_that_lose_their_power(seed, machines, bytecode, tmp_path, monkeypatch):
+    compare(seed, machines, tmp_path, monkeypatch, kills=True)
+
+
 def compare(seed, cluster, tmp_path, monkeypatch, kills):
     monkeypatch.setenv("MESON_URL", cluster.url)
     choose, project = random.Random(seed), Project(tmp_path, cluster.url)
