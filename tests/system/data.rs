@@ -341,6 +341,27 @@ fn objects_of_a_bucket_become_files_of_a_step() {
         ("succeeded".into(), 5_000_002.into())
     );
     assert_eq!(count("s3://meson/raw/a.csv").1, 2);
+    let flow = format!(
+        r#"
+raw = external("s3a://meson/raw/", download = False, env = {env})
+in_text = command(run = "test ${{{{ raw.data }}}} = $MESON_INPUT_RAW", inputs = {{"raw": raw.data}}, env = {env})
+in_function = python(call = "steps.py:same", inputs = {{"url": raw.data}}, outputs = ["url"], cache = True, env = {env})
+workflow(name = "by_url", flow = raw >> in_text >> in_function)"#
+    );
+    let files = [
+        ("by_url.star", &*flow),
+        ("steps.py", "def same(url): return url"),
+    ];
+    let by_url = dev.workflow("by_url", &files);
+    for content in ["1", "2"] {
+        server.put("raw/a.csv", content);
+        let run = dev.succeeds(&dev.submit(&by_url, &[]));
+        let step = find_step(&run, "in_function").expect("the step");
+        assert_eq!(
+            [&step["state"], &step["outputs"]["url"]],
+            ["succeeded", "s3a://meson/raw/"]
+        );
+    }
     let missing = run(
         &dev,
         &format!(

@@ -121,6 +121,14 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
             packages: &["zookeeper"],
         }],
     ),
+    // Checks the program that follows applications of Spark.
+    Tool::debian(
+        &["javac"],
+        &[Need {
+            installed: || has("javac"),
+            packages: &["openjdk-17-jdk-headless", "openjdk-21-jdk-headless"],
+        }],
+    ),
     // Connects separate machines.
     Tool::debian(
         &["ip"],

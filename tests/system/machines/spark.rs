@@ -357,7 +357,7 @@ fn two_drivers_never_write_at_once() {
     apart.compile_job();
     fails_and_is_cancelled(&apart, "client");
     for (deploy, place) in [("client", "agent"), ("cluster", "worker")] {
-        let (id, file, agent) = apart.start_writing(deploy, "");
+        let (id, file, agent) = apart.start_writing(deploy, "unreachable = '5s'");
         apart.cluster.machine(&agent).unwrap().cut_power().unwrap();
         let status = apart.ends(&id, "succeeded");
         assert_eq!(find_step(&status, "job").unwrap()["outputs"]["total"], 5050);

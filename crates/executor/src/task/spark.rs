@@ -27,7 +27,7 @@ use crate::runtimes::spark::shared::RENEW_EVERY;
 use crate::runtimes::spark::standalone::{Answer, Standalone};
 use crate::runtimes::spark::{log, progress, written};
 use crate::setup::secrets::Secrets;
-use crate::setup::storage::blocking;
+use crate::setup::storage::{blocking, now};
 use crate::telemetry::logs::capture::Log;
 
 /// The end of a log that is searched. One exception can have hundreds of lines.
@@ -60,7 +60,7 @@ pub(super) async fn run<'a>(
         secrets,
         launch,
     };
-    let since = SystemTime::now() - CLOCK_TICK;
+    let since = now() - CLOCK_TICK;
     let mut result = application.run(&mut supervisor).await?;
     if exit(&result) == Some(Exit::Code(0))
         && let Err(failure) = application.check_files(since).await

@@ -165,3 +165,20 @@ async fn a_missing_spark_version_is_named_with_the_others() {
     );
     assert!(!failure.retryable);
 }
+
+#[test]
+fn program_for_the_master_passes_the_lints_of_java() {
+    let Some(spark) = meson_tests::kubernetes::Spark::find().filter(|_| needs::program("javac"))
+    else {
+        return;
+    };
+    let home = spark.ratings.ancestors().find(|it| it.ends_with("pyspark"));
+    let classes = tempfile::tempdir().unwrap();
+    let mut javac = Command::new("javac");
+    // Spark's libraries name files and annotations that they lack.
+    javac
+        .args(["-Xlint:all,-path,-classfile", "-proc:none", "-Werror", "-d"])
+        .arg(classes.path());
+    javac.arg("-cp").arg(home.unwrap().join("jars/*"));
+    meson_launcher::run(javac.arg("src/runtimes/spark/Standalone.java")).unwrap();
+}

@@ -110,6 +110,21 @@ fn errors_name_the_key() {
         ("[[pool]]", "[[pool]]\nname = \"\"", "pool.name"),
         ("\"meson\"", "\"\"", "pool.user"),
         ("[[pool]]", "[[pool]]\nmounts = [\"data\"]", "pool.mounts"),
+        (
+            "[[pool]]",
+            "[[pool]]\nspark.master = 'spark-1:7077'",
+            "pool.spark.master",
+        ),
+        (
+            "[[pool]]",
+            "[[pool]]\nspark.shared = 'spark'",
+            "pool.spark.shared",
+        ),
+        (
+            "[[pool]]",
+            "[[pool]]\nspark = { shared = '/s', claim = 's' }",
+            "pool.spark.claim",
+        ),
         ("/usr/bin/meson-executor", "", "pool.executor.command"),
     ] {
         let error = read(&GOOD.replace(from, to)).unwrap_err();

@@ -14,7 +14,7 @@ use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use meson_artifacts::remove_folder;
 use meson_core::run::LaunchKind;
@@ -24,6 +24,7 @@ use meson_protocol::task::TaskPayload;
 use super::standalone::step_key;
 use crate::failure::TaskFailure;
 use crate::settings::Settings;
+use crate::setup::storage::now;
 
 pub const LIBRARY: &str = "meson-shared-folder.jar";
 /// A zip archive without entries is only its last record, with zeros in all fields.
@@ -103,7 +104,7 @@ impl SharedFolder {
 
     /// Marks the folder as used.
     pub fn renew(&self) {
-        let renewed = File::open(self.own()).and_then(|it| it.set_modified(SystemTime::now()));
+        let renewed = File::open(self.own()).and_then(|it| it.set_modified(now()));
         if let Err(error) = renewed {
             tracing::warn!(%error, "cannot mark the shared folder of an attempt as used");
         }
@@ -166,7 +167,7 @@ mod tests {
             step: step.to_owned(),
             attempt,
         };
-        let old = SystemTime::now() - 2 * ABANDONED_AFTER;
+        let old = now() - 2 * ABANDONED_AFTER;
         for (step, attempt, is_old) in [
             (own, 1, false),
             (own, 2, false),
