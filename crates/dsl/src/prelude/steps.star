@@ -87,6 +87,7 @@ def scala(script, args = [], main_class = None, version = None, master = None, c
 #  * Passes every parameter of the workflow to the query, with its name in lower case.
 #  * Removes lines before the first row. A statement without rows, such as CREATE VIEW, prints "Response code" or an
 #    empty line as its header.
+#  * Warns about uneven lines. `spark-sql` does not escape tabs and line breaks in values.
 #
 # The executor knows these words. It adds the master and the properties, as for `spark`.
 _HIVE = _program("hive")

@@ -80,7 +80,7 @@ use crate::settings::Settings;
 use crate::setup::gang;
 use crate::setup::gpus::Claim;
 use crate::setup::secrets::Secrets;
-use crate::setup::storage::{Storage, blocking};
+use crate::setup::storage::Storage;
 use crate::telemetry::logs::Logs;
 use crate::telemetry::report::Report;
 
@@ -178,16 +178,14 @@ pub async fn run(
                         shared: shared.as_ref(),
                         is_doubtful: &AtomicBool::new(false),
                     };
-                    moments.end(Box::pin(attempt.run(&mut stop)).await).await
+                    let outcome = Box::pin(attempt.run(&mut stop)).await;
+                    if let Some(shared) = &shared {
+                        Box::pin(spark::delete_shared_folder(&attempt, shared.clone())).await;
+                    }
+                    moments.end(outcome).await
                 }
                 Err(outcome) => outcome,
             };
-            if let Some(shared) = shared.clone()
-                && let Ok(Err(error)) = blocking(move || shared.delete()).await
-            {
-                let note = format!("cannot delete this attempt's shared folder: {error}");
-                logs.stderr.note(&note);
-            }
             if let Outcome::Completed(result) = &outcome
                 && let Some(failure) = &result.failure
             {

@@ -23,7 +23,7 @@ use crate::attempt::progress::{Progress, READ_EVERY};
 use crate::attempt::runner::{EndCause, RunResult, StopSignal};
 use crate::failure::{Exit, TaskFailure};
 use crate::process::Program;
-use crate::runtimes::spark::shared::RENEW_EVERY;
+use crate::runtimes::spark::shared::{RENEW_EVERY, SharedFolder};
 use crate::runtimes::spark::standalone::{Answer, Standalone};
 use crate::runtimes::spark::{log, progress, written};
 use crate::setup::secrets::Secrets;
@@ -347,8 +347,24 @@ impl Application<'_> {
     }
 
     async fn warn(&self, text: &str) {
-        self.attempt.logs.stderr.note(&format!("warning: {text}"));
-        let step = &self.attempt.payload.spec.task.step;
-        calls::warn(self.attempt, format!("{step}: {text}"), self.secrets).await;
+        warn(self.attempt, text, self.secrets).await;
+    }
+}
+
+/// Adds a warning to the log and to the run.
+async fn warn(attempt: &Attempt<'_>, text: &str, secrets: &Secrets) {
+    attempt.logs.stderr.note(&format!("warning: {text}"));
+    let step = &attempt.payload.spec.task.step;
+    calls::warn(attempt, format!("{step}: {text}"), secrets).await;
+}
+
+pub(super) async fn delete_shared_folder(attempt: &Attempt<'_>, shared: SharedFolder) {
+    let folder = shared.own();
+    if let Ok(Err(error)) = blocking(move || shared.delete()).await {
+        let text = format!(
+            "cannot delete all of {}: {error}; delete the rest, and start Spark's workers with the umask 000",
+            folder.display()
+        );
+        warn(attempt, &text, &Secrets::default()).await;
     }
 }

@@ -64,7 +64,7 @@ impl Launch {
             &scratch,
         );
         if submission.is_query() && !submission.may_have_metastore() {
-            attempt.logs.stderr.note("there is no metastore, so tables end with this step; to use one, set SPARK_CONF_DIR");
+            attempt.logs.stderr.note("there is no metastore, so tables end with this step; to use one, put its hive-site.xml into SPARK_CONF_DIR");
         }
         let options = program
             .env
@@ -135,7 +135,7 @@ impl Launch {
             || (needs_app && submission.app().is_some_and(is_own_file));
         if has_local_files && attempt.shared.is_none() {
             self.warnings.push(format!(
-                "the workers of {master} may not see the files of this step; {SHARE_REMEDY}"
+                "the workers of {master} may not see the files of this step, and their folders are not cached; {SHARE_REMEDY}"
             ));
         }
         if submission.has_remote_driver() && !is_standalone {

@@ -8,6 +8,10 @@ folder=$(mktemp -d ./hive.XXXXXX)
 spark-sql --hiveconf hive.cli.print.header=true -S "$@" "$kind" "$query" > "$folder/rows"
 if [ -n "$output" ]; then
   awk 'rows || !/^(Response code)?$/ { rows = 1; print }' "$folder/rows" > "$folder/$output.tsv"
+  if awk -F '\t' 'NR == 1 { count = NF } NF && NF != count { uneven = 1 } END { exit !uneven }' "$folder/$output.tsv"; then
+    echo "$MESON_STEP: the lines of $output have different numbers of columns; replace tabs and line breaks in the query, or write a table" |
+      tee "$MESON_SANDBOX/warning" | sed 's/^/meson: warning: /' >&2
+  fi
   printf '%s={"$file": "%s"}\n' "$output" "$folder/$output.tsv" >> "$MESON_OUTPUT"
 else
   cat "$folder/rows"

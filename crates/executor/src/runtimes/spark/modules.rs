@@ -44,6 +44,8 @@ impl Modules {
             }
             return Ok(());
         };
+        // A worker may have another user, whose folders the step cannot delete.
+        submission.set("spark.executorEnv.PYTHONDONTWRITEBYTECODE", "1");
         let archive = shared.python_package();
         pack(&self.library, &self.library.join("meson"), &archive)?;
         let searched = self.search_path.split(':').map(Path::new);

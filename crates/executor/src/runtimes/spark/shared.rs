@@ -22,6 +22,7 @@ use meson_protocol::spark::{is_local, is_spark, named_master};
 use meson_protocol::task::TaskPayload;
 
 use super::standalone::step_key;
+use super::written::files_in;
 use crate::failure::TaskFailure;
 use crate::settings::Settings;
 use crate::setup::storage::now;
@@ -60,7 +61,7 @@ impl SharedFolder {
         })
     }
 
-    fn own(&self) -> PathBuf {
+    pub fn own(&self) -> PathBuf {
         let name = format!("{PREFIX}{}-{}", self.step, self.attempt);
         self.pool.join(name)
     }
@@ -128,7 +129,13 @@ impl SharedFolder {
             }
         }
         match remove_folder(&self.own()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                // The first folder of another user has ended the deletion.
+                for (file, _) in files_in(&self.own()) {
+                    let _ = fs::remove_file(file);
+                }
+                Err(error)
+            }
             _ => Ok(()),
         }
     }

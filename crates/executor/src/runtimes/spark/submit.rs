@@ -146,6 +146,8 @@ impl Submission {
         if self.is_query() && !self.may_have_metastore() {
             // Spark would first create a database in the working directory, which takes seconds.
             self.set_default(CATALOG, "in-memory");
+            // That catalog has no tables in the format of Hive.
+            self.set_default("spark.sql.legacy.createHiveTableByDefault", "false");
         }
     }
 
