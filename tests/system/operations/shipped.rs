@@ -37,6 +37,35 @@ fn transfer_to_a_node_that_is_down_is_refused() {
     site.until("mesonctl cluster transfer 1 2", "");
 }
 
+/// The kills go to a broker that has ended in silence, and the next one has never heard of these attempts.
+#[test]
+fn cancel_ends_waiting_steps_while_the_broker_moves() {
+    let mut site = Site::prepare("three-nodes.toml");
+    site.replace("election_min_ms = 150", "election_min_ms = 2000");
+    site.replace("election_max_ms = 300", "election_max_ms = 3000");
+    site.start_all();
+    site.write(
+        "w.star",
+        "a = command(run = 'true', resources = {'cpus': 64})\nworkflow(name = 'w', flow = a)",
+    );
+    let shard = site.json("pool")[0]["shard"].as_u64().unwrap();
+    let leader = site.json("cluster status")["shards"][shard as usize]["leader"].clone();
+    let elsewhere = |run: &String| site.json(&format!("status {run}"))["coordinator"] != leader;
+    let run = (0..100)
+        .map(|_| site.submit("w.star"))
+        .find(elsewhere)
+        .unwrap();
+    site.until(&format!("mesonctl history {run}"), "waits for resources");
+    let other = &site.urls[&(leader.as_u64().unwrap() % 3 + 1)];
+    site.run(&format!(
+        "kill -STOP $(cat node-{leader}.pid); curl -sf --json {{}} {other}/v1/runs/{run}/cancel"
+    ));
+    site.until(
+        &format!("curl -s {other}/v1/runs/{run}"),
+        r#""state":"cancelled""#,
+    );
+}
+
 #[test]
 fn file_for_five_nodes_works() {
     restart_between_runs(&mut Site::start("five-nodes.toml"), HELLO);
