@@ -1,4 +1,4 @@
-"""A coordinator and two agents on separate machines. The tests are their client, and share one folder with the agents."""
+"""A coordinator and two agents on separate machines. The tests share one folder with the agents."""
 
 import os
 import shutil

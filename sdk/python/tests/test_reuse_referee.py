@@ -91,9 +91,10 @@ def seeds(quick: list[int]) -> list[int]:
 
 
 def fits_a_cluster(seed: int) -> bool:
-    """Returns whether only the project changes. Agents lack the user's shell and library, and do not compare outside data."""
+    """Agents lack the user's shell and library, and do not compare outside data."""
     case = generate(seed)
-    needs_laptop = case.variables(case.before) or case.variables(case.after) or any(it.uses_library for it in case.steps)
+    has_variables = case.variables(case.before) or case.variables(case.after)
+    needs_laptop = has_variables or any(it.uses_library for it in case.steps)
     return not needs_laptop and not any(it.is_outside for it in case.changes(case.after))
 
 

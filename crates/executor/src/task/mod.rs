@@ -1,7 +1,7 @@
 //! Task workers. One worker runs one attempt, from the creation of its folder to its result.
 //!
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
-//! 2. `launch` starts its `program` under a `supervisor`: cold, forked, with the `warm_runner`, or in a container.
+//! 2. `launch` starts its `program` under a `supervisor`: in a `new_process`, with the `warm_runner`, or in a container.
 //!    `spark_launch` prepares a Spark application, and `spark` runs it.
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
 //!    The `watchdog` notices if the step hangs. `moments` receives the faults of a chaos test.
@@ -22,6 +22,7 @@ mod inputs;
 mod launch;
 mod line_endings;
 mod moments;
+mod new_process;
 mod notice;
 mod observing;
 pub mod outputs;

@@ -15,10 +15,11 @@ use futures::FutureExt;
 use meson_protocol::task::{Started, Usage};
 use tokio::time::{Instant, sleep};
 
+use super::new_process::cold;
 use super::program::not_started;
-use super::spark_launch::Launch;
+use super::spark_launch::{Launch, SHARE_REMEDY};
 use super::supervisor::Supervisor;
-use super::{Attempt, calls, launch};
+use super::{Attempt, calls};
 use crate::attempt::progress::{Progress, READ_EVERY};
 use crate::attempt::runner::{EndCause, RunResult, StopSignal};
 use crate::failure::{Exit, TaskFailure};
@@ -34,9 +35,6 @@ use crate::telemetry::logs::capture::Log;
 const SEARCHED_BYTES: usize = 256 << 10;
 /// The times of files can be a little earlier than the clock.
 const CLOCK_TICK: Duration = Duration::from_millis(20);
-
-pub(super) const SHARE_REMEDY: &str =
-    "set `shared` in [pool.spark] of the pool, or use a table or a bucket";
 
 struct Application<'a> {
     attempt: &'a Attempt<'a>,
@@ -190,7 +188,7 @@ impl Application<'_> {
         let (_sender, mut never) = StopSignal::new();
         let mut supervisor = Supervisor::without_timeout(self.attempt, &mut never);
         let program = self.launch.program_for(master.end());
-        let ended = launch::cold(self.attempt, &program, &mut supervisor).await;
+        let ended = cold(self.attempt, &program, &mut supervisor).await;
         if ended.ok().as_ref().and_then(exit) != Some(Exit::Code(0)) {
             let problem = self.last_note();
             self.warn(&format!(
@@ -206,7 +204,7 @@ impl Application<'_> {
         program: &Program,
         supervisor: &mut Supervisor<'_>,
     ) -> io::Result<RunResult> {
-        let mut process = Box::pin(launch::cold(self.attempt, program, supervisor));
+        let mut process = Box::pin(cold(self.attempt, program, supervisor));
         let failure = tokio::select! {
             result = &mut process => return result,
             failure = self.watch_shared_folder() => failure,

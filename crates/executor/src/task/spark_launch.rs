@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use meson_core::run::LaunchKind;
 
 use super::Attempt;
-use super::spark::SHARE_REMEDY;
 use crate::attempt::layout::Layout;
 use crate::attempt::render::LocalArtifacts;
 use crate::failure::TaskFailure;
@@ -24,6 +23,8 @@ use crate::setup::storage::blocking;
 
 type Env = BTreeMap<String, String>;
 
+pub(super) const SHARE_REMEDY: &str =
+    "set `shared` in [pool.spark] of the pool, or use a table or a bucket";
 const WAITS: &str = "spark.standalone.submit.waitAppCompletion";
 
 pub(super) struct Launch {

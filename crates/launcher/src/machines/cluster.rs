@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 
+use super::machine::shell;
 use super::{Machine, Network, Setup, Spark, relay};
 use crate::run;
 
@@ -140,13 +141,6 @@ impl Cluster {
         };
         self.nodes.iter().zip(ports).map(open).collect()
     }
-}
-
-/// Returns a command whose process is that of its program.
-pub(super) fn shell(command: &str) -> Command {
-    let mut shell = Command::new("sh");
-    shell.args(["-c", &format!("exec {command}")]);
-    shell
 }
 
 /// An environment uses another Python, which may be in the home folder of its user.

@@ -38,6 +38,13 @@ impl Setup {
     }
 }
 
+/// Returns a command whose process is that of its program.
+pub(super) fn shell(command: &str) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("exec {command}")]);
+    shell
+}
+
 /// Dropping it cuts its power. During a panic, it prints the ends of its logs.
 pub struct Machine {
     pub name: String,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 
-use super::cluster::shell;
+use super::machine::shell;
 use super::{Machine, Network, Setup};
 
 const SETTINGS: &str = "/home/user/spark";

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn master_comes_from_the_step_then_the_pool_and_from_the_site_only_for_hive() {
+    fn master_comes_from_the_step_the_pool_or_the_site() {
         let (site, in_conf) = ([(MASTER, "yarn")], [(MASTER, "spark://conf")]);
         let pool = Some("spark://pool");
         for (spec, of_pool, expected) in [
