@@ -441,7 +441,6 @@ impl Handler<Kill> for ScriptedBroker {
     type Result = ();
 
     fn handle(&mut self, Kill { task, observer, .. }: Kill, _: &mut Context<Self>) {
-        self.watched.entry(task.clone()).or_insert(observer);
         if self.queue.remove(&task).is_some() {
             self.signal(&task, Signal::Withdrawn { task: task.clone() });
             return;
@@ -460,7 +459,8 @@ impl Handler<Kill> for ScriptedBroker {
         if runs {
             self.update(&task, AttemptState::Killed);
         } else if !self.cluster.tasks().tasks.contains_key(&task) {
-            self.signal(&task, Signal::Withdrawn { task: task.clone() });
+            let observer = self.watched.get(&task).unwrap_or(&observer);
+            observer.do_send(Signal::Withdrawn { task });
         }
     }
 }
