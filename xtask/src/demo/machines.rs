@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 
 use super::{PROFILE, Servers};
 use crate::shell::{program, succeeds, target};
-use crate::tools::Tools;
+use crate::tools::{Tool, Tools};
 
 /// They end with this value.
 pub(super) struct Machines {
@@ -18,8 +18,11 @@ pub(super) struct Machines {
 }
 
 impl Machines {
-    /// Returns whether this user may create namespaces, and connect them.
+    /// Returns whether this user may create namespaces, and connect them. For root, it installs the program for that.
     pub(super) fn are_possible() -> bool {
+        if let (Ok(mut tools), Some(ip)) = (Tools::new(), Tool::named("ip")) {
+            let _ = tools.install(ip);
+        }
         let link = "ip link add one type veth peer name other && ip link add switch type bridge";
         let script = format!("PATH=$PATH:/usr/sbin:/sbin; {link}");
         let namespaces = ["--net", "--pid", "--fork", "--mount-proc"];
