@@ -9,6 +9,8 @@ pub const MASTER_VARIABLE: &str = "MESON_EXECUTOR_SPARK_MASTER";
 pub const SHARED_VARIABLE: &str = "MESON_EXECUTOR_SPARK_SHARED";
 /// As the master of a pool, it selects the one in `spark-defaults.conf`.
 pub const SITE: &str = "site";
+/// The kind of steps that run `spark-sql`.
+pub const HIVE: &str = "hive";
 /// The property of Spark with the master.
 pub const MASTER: &str = "spark.master";
 
@@ -32,7 +34,7 @@ impl<'a> Hive<'a> {
         let (query, options) = rest.split_at_checked(3)?;
         let (options, surplus) = options.as_chunks();
         let fits = plain(shell) == "sh" && plain(name) == "hive" && surplus.is_empty();
-        (fits && spec.function == "hive").then_some(Self { query, options })
+        (fits && spec.function == HIVE).then_some(Self { query, options })
     }
 }
 

@@ -3,12 +3,12 @@
 use std::io;
 
 use meson_core::run::LaunchKind;
-use meson_protocol::spark::is_spark;
+use meson_protocol::spark::{HIVE, is_spark};
 use meson_protocol::task::Started;
 
 use super::new_process::{cold, forked};
 use super::program::{not_started, plan};
-use super::spark_launch::Launch;
+use super::spark_launch::{Launch, installation};
 use super::supervisor::Supervisor;
 use super::{Attempt, prepare, spark, warm_runner};
 use crate::attempt::render::LocalArtifacts;
@@ -63,6 +63,10 @@ pub(super) async fn run(
         };
         let supervisor = Supervisor::new(attempt, stop);
         return Box::pin(spark::run(attempt, launch, secrets, supervisor)).await;
+    }
+    // A user's own command of this kind expects `spark-sql` too.
+    if spec.function == HIVE {
+        installation(attempt, &mut program.env).await?;
     }
     if Python::of(spec).is_some() {
         program.env.insert(START.to_owned(), name.to_owned());

@@ -86,34 +86,37 @@ pub(super) fn plan(
     python::add_import_path(layout, &mut env);
     python::add_packages(spec, &mut env);
     library::set_variables(&context.settings.library(), &mut env);
-    let plain = |words: &[ResolvedText]| -> Result<_, _> {
-        words
-            .iter()
-            .map(|word| render(word, Quoting::Plain, artifacts, layout))
-            .collect()
+    let plain = |words: &[ResolvedText]| {
+        let words = words.iter();
+        let words = words.map(|word| render(word, Quoting::Plain, artifacts, layout));
+        checked(words.collect::<Result<_, _>>()?)
     };
     let argv = match &spec.kind {
         LaunchKind::Shell(text) => {
-            vec![
-                "sh".to_owned(),
-                "-c".to_owned(),
-                render(text, Quoting::Shell, artifacts, layout)?,
-            ]
+            let script = render(text, Quoting::Shell, artifacts, layout)?;
+            checked(vec!["sh".to_owned(), "-c".to_owned(), script])?
         }
         LaunchKind::Argv(words) => plain(words)?,
         LaunchKind::Function(call) => plain(&LaunchKind::argv_of_function(call))?,
-        // Only for the checks below.
-        LaunchKind::Spark {
-            app, args, conf, ..
-        } => plain(&Vec::from_iter(
-            [app].into_iter().chain(args).chain(conf.values()).cloned(),
-        ))?,
+        LaunchKind::Spark { .. } => Vec::new(),
         LaunchKind::Docker { .. } | LaunchKind::Workflow { .. } => {
             return Err(TaskFailure::infrastructure(
                 "cannot run this kind of step as a process; this is a bug in Meson",
             ));
         }
     };
+    Ok(Program {
+        argv,
+        env,
+        secrets: BTreeMap::new(),
+        directory: layout.work(),
+        read_only: artifacts.read_only.clone(),
+        has_one_pipe: spec.options.one_log,
+    })
+}
+
+/// Fails for a command that no system can start.
+pub(super) fn checked(argv: Vec<String>) -> Result<Vec<String>, TaskFailure> {
     if argv.first().is_none_or(String::is_empty) {
         return Err(TaskFailure::permanent(
             "cannot start the step: its command is empty",
@@ -124,14 +127,7 @@ pub(super) fn plan(
             "cannot start the step: its command contains a NUL character; remove it, or pass the value in a file",
         ));
     }
-    Ok(Program {
-        argv,
-        env,
-        secrets: BTreeMap::new(),
-        directory: layout.work(),
-        read_only: artifacts.read_only.clone(),
-        has_one_pipe: spec.options.one_log,
-    })
+    Ok(argv)
 }
 
 fn path_of(env: &Env) -> &str {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use meson_core::run::LaunchKind;
 
 use super::Attempt;
+use super::program::checked;
 use crate::attempt::layout::Layout;
 use crate::attempt::render::LocalArtifacts;
 use crate::failure::TaskFailure;
@@ -35,7 +36,7 @@ pub(super) struct Launch {
     pub(super) warnings: Vec<String>,
     home: PathBuf,
     library: PathBuf,
-    /// It has no arguments.
+    /// The variables and the folder for each process. [`Self::program_for`] sets the arguments.
     program: Program,
 }
 
@@ -81,6 +82,7 @@ impl Launch {
             library: settings.library(),
             program,
         };
+        checked(launch.program().argv)?;
         if launch.submission.is_remote() {
             launch.add_warnings(attempt, artifacts);
             launch
@@ -175,7 +177,7 @@ impl Launch {
 }
 
 /// Finds Spark, and adds it to the variables. `None`: a query uses a `spark-sql` of an unknown installation.
-async fn installation(
+pub(super) async fn installation(
     attempt: &Attempt<'_>,
     env: &mut Env,
 ) -> Result<Option<PathBuf>, TaskFailure> {

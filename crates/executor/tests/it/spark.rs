@@ -182,3 +182,19 @@ fn program_for_the_master_passes_the_lints_of_java() {
     javac.arg("-cp").arg(home.unwrap().join("jars/*"));
     meson_launcher::run(javac.arg("src/runtimes/spark/Standalone.java")).unwrap();
 }
+
+#[tokio::test]
+async fn own_command_of_the_kind_hive_finds_spark_sql() {
+    if home().is_none() {
+        return;
+    }
+    let find = "import pyspark; print(pyspark.__path__[0], end='')";
+    let home = Command::new("python3").args(["-c", find]).output().unwrap();
+    let home = String::from_utf8(home.stdout).unwrap();
+    let agent = Agent::with(&[("MESON_SPARK_HOMES", &home), ("PATH", "/usr/bin:/bin")]).await;
+    let script = r#"test "$(command -v spark-sql)" = "$SPARK_HOME/bin/spark-sql""#;
+    let mut payload = shell("s-1.query.1", script);
+    payload.spec.function = "hive".to_owned();
+    let status = agent.end(&agent.launch(&payload)).await;
+    assert_eq!(status.state, TaskState::Finished, "{:?}", status.message);
+}
