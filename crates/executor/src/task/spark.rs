@@ -126,12 +126,16 @@ impl Application<'_> {
             let note = self.last_note();
             let failure = match answer {
                 Some(Answer::Done) => return Ok(result),
-                Some(Answer::DriverFailed) => Some(self.of_remote_driver(note)),
+                Some(Answer::DriverFailed) => Some(self.of_failed_driver(note)),
+                Some(Answer::DriverNotStarted) => Some(self.of_unstarted_driver(note)),
                 Some(_) => Some(TaskFailure::infrastructure(note)),
                 None => None,
             };
             result.cause = failure.map_or(result.cause, EndCause::Lost);
-            if answer == Some(Answer::DriverFailed) {
+            if matches!(
+                answer,
+                Some(Answer::DriverFailed | Answer::DriverNotStarted)
+            ) {
                 return Ok(result);
             }
         }
@@ -253,19 +257,21 @@ impl Application<'_> {
         ))
     }
 
-    fn of_remote_driver(&self, note: String) -> TaskFailure {
-        let root = self.attempt.layout.root().display().to_string();
-        match note.split_once(" cannot start the driver: ") {
-            Some((worker, _)) if note.contains(&root) && self.attempt.shared.is_some() => {
-                self.lacks_folder(worker)
-            }
-            Some(_) if note.contains(&root) => {
-                TaskFailure::permanent(format!("{note}; {SHARE_REMEDY}"))
-            }
-            _ => match reason(self.attempt) {
-                Some(exception) => TaskFailure::step(note).ending_with(&exception),
-                None => TaskFailure::step(note),
-            },
+    fn of_failed_driver(&self, note: String) -> TaskFailure {
+        match reason(self.attempt) {
+            Some(exception) => TaskFailure::step(note).ending_with(&exception),
+            None => TaskFailure::step(note),
+        }
+    }
+
+    /// `note` has the worker's exception. If that names a file of the attempt, the worker cannot see it.
+    fn of_unstarted_driver(&self, note: String) -> TaskFailure {
+        if !note.contains(&self.attempt.layout.root().display().to_string()) {
+            TaskFailure::step(note)
+        } else if self.attempt.shared.is_some() {
+            self.lacks_folder(&format!("{note}; the worker"))
+        } else {
+            TaskFailure::permanent(format!("{note}; {SHARE_REMEDY}"))
         }
     }
 

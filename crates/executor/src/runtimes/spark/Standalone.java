@@ -29,6 +29,7 @@ public final class Standalone {
   private static final int STILL_RUNS = 11;
   private static final int FAILED = 12;
   private static final int LOST = 13;
+  private static final int NOT_STARTED = 14;
 
   private static final String MARK = "MESON_SPARK_ATTEMPT";
   /** A master gives up a silent worker after 60 seconds: `spark.worker.timeout`. */
@@ -171,7 +172,7 @@ public final class Standalone {
     }
     if (state.equals("ERROR") && status.exception().isDefined()) {
       say("the Spark worker " + status.workerHostPort().toList().mkString() + " cannot start the driver: " + status.exception().get());
-      return FAILED;
+      return NOT_STARTED;
     }
     if (state.equals("ERROR")) {
       say("the Spark master has lost the worker of " + id);

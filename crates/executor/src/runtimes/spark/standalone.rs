@@ -37,6 +37,8 @@ pub enum Answer {
     StillRuns,
     DriverFailed,
     DriverLost,
+    /// A worker could not start the driver.
+    DriverNotStarted,
     /// The program does not work with this Spark.
     Unsupported,
 }
@@ -49,6 +51,7 @@ impl From<Exit> for Answer {
             Exit::Code(11) => Self::StillRuns,
             Exit::Code(12) => Self::DriverFailed,
             Exit::Code(13) => Self::DriverLost,
+            Exit::Code(14) => Self::DriverNotStarted,
             _ => Self::Unsupported,
         }
     }
