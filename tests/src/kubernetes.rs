@@ -1,11 +1,11 @@
 //! A real Kubernetes cluster on this machine, with one node.
 
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixListener};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use meson_launcher::{Process, end_of_log, free_ports, left};
+use meson_launcher::machines::python_folders;
+use meson_launcher::{Device, Process, end_of_log, free_ports, left};
 use nix::sys::signal::{Signal, kill};
 
 use crate::needs::{as_root, from_conda, program};
@@ -36,17 +36,10 @@ impl Spark {
         let environment = ratings
             .ancestors()
             .find(|it| it.join("pyvenv.cfg").is_file());
-        let environment = environment.expect("Spark is in an environment").to_owned();
-        let mut files = vec!["/usr".into()];
-        // The environment uses another Python, which may be in the home folder of its user.
-        let python = environment.join("bin/python3").canonicalize();
-        let python = python.expect("an environment has Python");
-        let installed = python
-            .ancestors()
-            .nth(2)
-            .filter(|it| !it.starts_with("/usr"));
-        files.extend(installed.map(Path::to_owned));
-        files.insert(0, environment);
+        let mut files = python_folders(environment.expect("Spark is in an environment"));
+        // The first one is its folder `bin`.
+        files.remove(0);
+        files.insert(1, "/usr".into());
         let settings = std::fs::read_dir("/etc").expect("a folder");
         files.extend(settings.filter_map(|entry| {
             let path = entry.ok()?.path();
@@ -68,9 +61,7 @@ pub struct Kubernetes {
     folder: tempfile::TempDir,
     programs: PathBuf,
     script: Process,
-    /// Distinguishes the networks of tests that run at the same time.
-    network: u32,
-    _claim: UnixListener,
+    bridge: Device,
 }
 
 impl Kubernetes {
@@ -102,7 +93,7 @@ impl Kubernetes {
             .expect("free ports")
             .into_iter()
             .map(|port| port.to_string());
-        let (network, claim) = free_network();
+        let bridge = Device::reserve("meson-test").expect("a free network");
         let mut script = Command::new("unshare");
         script
             .args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"])
@@ -111,9 +102,9 @@ impl Kubernetes {
             .arg(&programs)
             .args(ports)
             .args([
-                bridge(network),
-                format!("10.89.{network}"),
-                format!("10.88.{network}"),
+                bridge.name.clone(),
+                format!("10.89.{}", bridge.number),
+                format!("10.88.{}", bridge.number),
             ])
             .args(mounts)
             .current_dir(&folder);
@@ -123,8 +114,7 @@ impl Kubernetes {
             folder,
             programs,
             script,
-            network,
-            _claim: claim,
+            bridge,
         };
         wait_for("the node is ready", DEADLINE, || {
             cluster.script.check().expect("the script runs");
@@ -136,12 +126,16 @@ impl Kubernetes {
 
     /// Returns the address of this machine for Pods.
     pub fn host(&self) -> String {
-        format!("10.89.{}.1", self.network)
+        self.host_address().to_string()
+    }
+
+    pub fn host_address(&self) -> Ipv4Addr {
+        Ipv4Addr::new(10, 89, self.bridge.number, 1)
     }
 
     /// Returns the address of the API server for Pods.
     pub fn api(&self) -> String {
-        format!("https://10.88.{}.1", self.network)
+        format!("https://10.88.{}.1", self.bridge.number)
     }
 
     /// Sends a signal to a component, such as `kube-apiserver`. A killed one starts again.
@@ -214,22 +208,10 @@ impl Drop for Kubernetes {
     fn drop(&mut self) {
         // The first process of the namespace ends with its parent, and all others with it.
         let _ = self.script.end(Signal::SIGKILL);
-        let bridge = bridge(self.network);
         let _ = Command::new("ip")
-            .args(["link", "delete", &bridge])
+            .args(["link", "delete", &self.bridge.name])
             .status();
     }
-}
-
-/// Returns the number of a network that no other test uses while the socket is open.
-fn free_network() -> (u32, UnixListener) {
-    let claim = |network: u32| {
-        let name = SocketAddr::from_abstract_name(bridge(network)).ok()?;
-        Some((network, UnixListener::bind_addr(&name).ok()?))
-    };
-    let first = std::process::id();
-    let found = (0..250).find_map(|step| claim((first + step) % 250));
-    found.expect("fewer than 250 clusters run")
 }
 
 /// What the image does without a command. Spark starts its executors in the same way as in its own image.
@@ -243,10 +225,6 @@ exec java $options -Xmx"$SPARK_EXECUTOR_MEMORY" -cp "$SPARK_HOME/jars/*" \
     --hostname "$SPARK_EXECUTOR_POD_IP" --resourceProfileId "$SPARK_RESOURCE_PROFILE_ID" \
     --podName "$SPARK_EXECUTOR_POD_NAME"
 "#;
-
-fn bridge(network: u32) -> String {
-    format!("meson-test{network}")
-}
 
 /// Creates an image with busybox, the executor and its libraries.
 fn create_image(folder: &Path) {

@@ -36,8 +36,7 @@ current-context: test
 END
 done
 
-# Tests use these addresses before the first Pod does. A killed test may have left the bridge.
-ip link delete "$bridge" 2>/dev/null || true
+# Tests use these addresses before the first Pod does.
 ip link add "$bridge" type bridge
 ip address add "$pods.1/24" dev "$bridge"
 ip address add "$api/32" dev "$bridge"

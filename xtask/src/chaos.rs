@@ -48,6 +48,7 @@ pub(crate) fn run(name: &str, options: &Options) -> anyhow::Result<()> {
             .arg(releases::previous(&["mesond"], Profile::of(release))?);
     }
     let mut tools = Tools::new()?;
+    tools.install_for_machines()?;
     for (scenario, need) in [
         ("kubernetes", "kubelet"),
         ("store", "weed"),
@@ -60,7 +61,7 @@ pub(crate) fn run(name: &str, options: &Options) -> anyhow::Result<()> {
             shell::say(error.downcast::<Unavailable>()?.0);
         }
     }
-    chaos.envs(tools.variables());
+    chaos.envs(tools.variables()).envs(crate::tools::no_proxy());
     shell::run(&mut build)?;
     shell::run(&mut chaos)
 }

@@ -232,6 +232,9 @@ const PYTHON_FOR_TESTS: &[&str] = &[
     "nbclient==0.11.0",
 ];
 
+/// The addresses of `meson_launcher::machines`.
+const MACHINES: &str = "10.86.0.0/16";
+
 /// The installed programs, as steps and tests need them.
 pub(crate) struct Tools {
     /// `PATH` that begins with the Python environment and Spark.
@@ -262,6 +265,12 @@ impl Tools {
     pub(crate) fn install(&mut self, tool: &Tool) -> anyhow::Result<()> {
         setup::debian(tool.debian)?;
         (tool.install)(self)
+    }
+
+    /// Installs what separate machines need. Only root gets such machines.
+    pub(crate) fn install_for_machines(&mut self) -> anyhow::Result<()> {
+        let tool = Tool::named("ip").filter(|_| nix::unistd::geteuid().is_root());
+        tool.map_or(Ok(()), |it| self.install(it))
     }
 
     /// Installs all tools that this user can install. Returns the reasons for the others.
@@ -310,6 +319,20 @@ pub(crate) fn from_conda(name: &str, programs: Option<PathBuf>) -> anyhow::Resul
     let problem =
         format!("cannot install {name}: it needs micromamba from https://mamba.readthedocs.io");
     Ok(programs.ok_or(Unavailable(problem))?)
+}
+
+/// Returns the variables that keep requests to the machines of tests away from a proxy. Clients differ in the spelling that they read.
+pub(crate) fn no_proxy() -> [(&'static str, String); 2] {
+    let names = ["NO_PROXY", "no_proxy"];
+    let of_user = names
+        .iter()
+        .find_map(|it| std::env::var(it).ok().filter(|it| !it.is_empty()));
+    let all = match of_user {
+        Some(all) if all == "*" => all,
+        Some(list) => format!("{list},{MACHINES}"),
+        None => MACHINES.to_owned(),
+    };
+    names.map(|name| (name, all.clone()))
 }
 
 /// Returns a `PATH` that begins with a Python environment.

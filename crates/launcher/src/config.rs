@@ -17,6 +17,9 @@ pub fn node(cluster: &str, data: impl AsRef<Path>) -> String {
     format!("[node]\ncluster = {cluster:?}\ndata = {data:?}\n")
 }
 
+/// The keys of `[http]` for plain HTTP at an address that other machines reach.
+pub const OPEN_ACCESS: &str = "tokens = false\ninsecure = true\n";
+
 /// Returns a store in this folder.
 pub fn store(folder: &Path) -> String {
     format!("\n[store]\nurl = \"file://{}\"\n", folder.display())

@@ -43,6 +43,16 @@ pub fn parent(pid: i32) -> Option<i32> {
     Some(meson_procfs::Stat::of(pid)?.parent)
 }
 
+/// Returns the process below `folder` that has this id on its own machine (`NSpid` in `proc_pid_status(5)`).
+pub fn with_own_id(folder: &Path, id: i32) -> Option<i32> {
+    let own_id = |pid: i32| {
+        let status = meson_procfs::read(format!("/proc/{pid}/status"))?;
+        let ids = status.lines().find_map(|it| it.strip_prefix("NSpid:"))?;
+        ids.split_whitespace().next_back()?.parse().ok()
+    };
+    all().find(|it| works_in(*it, folder) && own_id(*it) == Some(id))
+}
+
 /// Sends SIGKILL to a process, if it still works in the folder.
 pub fn kill_one(pid: i32, folder: &Path) {
     if works_in(pid, folder) {

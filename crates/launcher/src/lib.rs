@@ -14,6 +14,6 @@ mod process;
 mod programs;
 
 pub use self::group::Group;
-pub use self::ports::free as free_ports;
+pub use self::ports::{Device, free as free_ports};
 pub use self::process::{Process, end_of_log};
 pub use self::programs::{Programs, run, text};

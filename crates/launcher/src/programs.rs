@@ -1,5 +1,6 @@
 //! The command lines of our programs.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -40,8 +41,9 @@ impl Programs {
         Ok(run(create.arg("--secret").arg(secret))?.trim().to_owned())
     }
 
-    pub fn master(&self, port: u16, folder: &Path) -> Command {
-        self.minimesos(&["master", "--port", &port.to_string()], folder)
+    pub fn master(&self, address: SocketAddr, folder: &Path) -> Command {
+        let (ip, port) = (address.ip().to_string(), address.port().to_string());
+        self.minimesos(&["master", "--ip", &ip, "--port", &port], folder)
     }
 
     pub fn agent(&self, master: &str, resources: &str, folder: &Path) -> Command {

@@ -267,6 +267,7 @@ impl TestRun {
             !packages.is_empty(),
             "cannot find a test of Rust with {filter:?} in its name; check the spelling"
         );
+        tools.install_for_machines()?;
         let mut selection = vec![filter.to_owned()];
         let (mut tried, mut results) = (BTreeSet::new(), Vec::new());
         loop {
@@ -325,6 +326,7 @@ impl TestRun {
         }
         suite
             .envs(tools.variables())
+            .envs(crate::tools::no_proxy())
             // Each process of Python would compile all its modules again.
             .env_remove("PYTHONDONTWRITEBYTECODE")
             .env("MESON_TEST_LEFT_OUT", self.left_out.file())

@@ -112,7 +112,10 @@ impl RustTests {
 
 /// Builds the programs that tests start. Cargo does not build them for the tests of other packages.
 pub(super) fn build_programs() -> anyhow::Result<()> {
-    let names = STARTED.map(|name| format!("--bin={name}"));
+    let names = STARTED
+        .iter()
+        .chain(&["machines"])
+        .map(|name| format!("--bin={name}"));
     shell::run(cargo().args(["build", "--workspace"]).args(names))
 }
 

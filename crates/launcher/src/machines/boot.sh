@@ -23,10 +23,6 @@ done
 bind ro /etc /host/etc
 bind ro "$names" /host/names
 bind rw /dev /dev
-while [ $# -gt 0 ]; do
-    bind "$1" "$2" "$2"
-    shift 2
-done
 
 cd "$root"
 mkdir -p proc sys run
@@ -34,6 +30,10 @@ mount -t proc proc proc
 mount -t sysfs -o ro sysfs sys
 mount -t tmpfs tmpfs dev/shm
 mount -t tmpfs -o mode=755 tmpfs run
+while [ $# -gt 0 ]; do
+    bind "$1" "$2" "$2"
+    shift 2
+done
 # Programs compare it to notice a restart.
 cat /proc/sys/kernel/random/uuid >run/boot_id
 mount --bind run/boot_id proc/sys/kernel/random/boot_id

@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 
 use super::machine::shell;
 use super::{Machine, Network, Setup, Spark, relay};
+use crate::config::OPEN_ACCESS;
 use crate::run;
 
 const ONE_NODE: &str = include_str!("../../../../cluster-config/one-node.toml");
@@ -143,8 +144,8 @@ impl Cluster {
     }
 }
 
-/// An environment uses another Python, which may be in the home folder of its user.
-fn python_folders(environment: &Path) -> Vec<PathBuf> {
+/// Returns the folders that a Python environment needs. It uses another Python, which may be in the home folder of its user.
+pub fn python_folders(environment: &Path) -> Vec<PathBuf> {
     let python = environment
         .join("bin/python3")
         .canonicalize()
@@ -205,7 +206,7 @@ fn agent(
 fn configuration(plan: &Plan, programs: &Path, store: &Path) -> String {
     let (scheme, access) = match plan.is_secure {
         true => ("https", "tls = true"),
-        false => ("http", "insecure = true\ntokens = false"),
+        false => ("http", OPEN_ACCESS),
     };
     let url = |node: u64| format!("{scheme}://node-{node}:{HTTP_PORT}");
     let shipped = match plan.is_replicated {

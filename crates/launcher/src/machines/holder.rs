@@ -1,6 +1,7 @@
 //! A process that keeps namespaces alive. It reads a pipe of its owner, so it ends even if the owner is killed.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
@@ -30,6 +31,8 @@ impl Holder {
         command.env_clear().env("PATH", SYSTEM_PATH).args(options);
         command.args(["sh", "-euc", &[BEFORE, script, AFTER].join("\n"), "sh"]);
         command.args(arguments).stdin(Stdio::piped());
+        // After Ctrl-C, the owner can still end its servers in order.
+        command.process_group(0);
         let started = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut unshare = started.spawn().context("cannot start unshare")?;
         let mut line = String::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, ExitStatus, Output};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
@@ -67,12 +67,19 @@ struct Running {
 impl Machine {
     /// Starts a machine with an empty disk. The other machines can resolve its name.
     pub fn start(network: &Arc<Network>, name: &str, setup: Setup) -> Result<Self> {
+        let mut machine = Self::new(network, name, setup)?;
+        machine.power_on()?;
+        Ok(machine)
+    }
+
+    /// Returns a machine that is off.
+    pub(super) fn new(network: &Arc<Network>, name: &str, setup: Setup) -> Result<Self> {
         let is_allowed = |it: char| it.is_ascii_alphanumeric() || it == '-';
         ensure!(
             !name.is_empty() && name.chars().all(is_allowed),
             "cannot start the machine {name:?}: it is no host name; use letters, digits and `-`"
         );
-        let mut machine = Self {
+        let machine = Self {
             name: name.to_owned(),
             setup,
             network: Arc::clone(network),
@@ -83,7 +90,6 @@ impl Machine {
             !machine.folder().exists(),
             "cannot start the machine {name}: it exists; use another name"
         );
-        machine.power_on()?;
         Ok(machine)
     }
 
@@ -146,12 +152,20 @@ impl Machine {
 
     /// Ends all processes at once. The other machines get no further packet, so their sockets stay open.
     pub fn cut_power(&mut self) -> Result<()> {
-        let Some(mut running) = self.running.take() else {
-            return Ok(());
-        };
-        let disconnected = self.network.connect(&running.port, false);
-        running.init.kill();
+        let disconnected = self.disconnect();
+        if let Some(mut running) = self.running.take() {
+            running.init.kill();
+        }
         disconnected
+    }
+
+    pub(super) fn disconnect(&self) -> Result<()> {
+        let running = self.running.as_ref();
+        running.map_or(Ok(()), |it| self.network.connect(&it.port, false))
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.running.is_some()
     }
 
     /// Cuts the power, and deletes the disk. The logs and the content of the mounts stay.
@@ -163,6 +177,11 @@ impl Machine {
     /// Runs a command on the machine until it ends. Only its program, arguments, variables and folder count.
     pub fn output(&self, command: &Command) -> Result<Output> {
         self.inside(command, |it| Ok(it.output()?))
+    }
+
+    /// Does the same with the output of this process.
+    pub fn status(&self, command: &Command) -> Result<ExitStatus> {
+        self.inside(command, |it| Ok(it.status()?))
     }
 
     /// Runs a command that must succeed.
@@ -208,23 +227,22 @@ impl Machine {
     }
 
     /// Calls `start` with the command for the machine, in a thread whose children get the machine's process ids.
-    fn inside<T: Send>(
+    pub(super) fn inside<T: Send>(
         &self,
         command: &Command,
         start: impl FnOnce(&mut Command) -> Result<T> + Send,
     ) -> Result<T> {
         let running = self.running()?;
         let mut inside = running.init.enter(&ENTERED);
-        inside.envs(&running.variables);
-        for (name, value) in command.get_envs() {
-            match value {
-                Some(value) => inside.env(name, value),
-                None => inside.env_remove(name),
-            };
-        }
         let folder = Path::new(disk::HOME).join(command.get_current_dir().unwrap_or("".as_ref()));
         // The option of `nsenter` for the folder needs util-linux 2.38.
-        inside.args(["/usr/bin/env", "--chdir"]).arg(folder);
+        inside.args(["/usr/bin/env", "-i", "--chdir"]).arg(folder);
+        // They are arguments, because `nsenter` must not get one like `LD_PRELOAD`.
+        let own = running.variables.iter();
+        let own = own.map(|(name, value)| (name.as_ref(), Some(value.as_ref())));
+        for (name, value) in BTreeMap::from_iter(own.chain(command.get_envs())) {
+            inside.args(value.map(|value| [name, value].join("=".as_ref())));
+        }
         inside.arg(command.get_program()).args(command.get_args());
         let ids = File::open(running.init.file("ns/pid"))?;
         std::thread::scope(|threads| {

@@ -4,21 +4,24 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 
-use super::holder::Holder;
-use crate::run;
+use super::holder::{Holder, SYSTEM_PATH};
+use crate::{Device, run};
 
-/// The switch has its own namespace, so all networks can have the same addresses.
-const SUBNET: [u8; 3] = [10, 86, 0];
+/// The last byte of the host's address.
+const HOST: u8 = 254;
 const SWITCH: &str = "ip link add switch up type bridge";
 
 /// It ends with the last of its machines.
 pub struct Network {
     switch: Holder,
+    /// The name of the host's device. Its number is the third byte of each address.
+    device: Device,
     pub(super) folder: PathBuf,
     pub(super) programs: Vec<PathBuf>,
     names: Mutex<BTreeMap<String, Ipv4Addr>>,
@@ -37,6 +40,7 @@ impl Network {
         let programs = programs.iter().map(std::path::absolute);
         let network = Self {
             switch,
+            device: Device::reserve("meson-net")?,
             folder: std::path::absolute(folder)?,
             programs: programs.collect::<Result<_, _>>()?,
             names: Mutex::default(),
@@ -49,12 +53,35 @@ impl Network {
 
     /// Returns an address that no machine has had.
     pub fn new_address(&self) -> Result<Ipv4Addr> {
-        let next = |it: u8| it.checked_add(1).filter(|it| *it < u8::MAX);
+        let next = |it: u8| it.checked_add(1).filter(|it| *it < HOST);
         let last = self
             .addresses
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
-        let last = last.ok().context("a network has only 254 addresses")?;
-        Ok(Ipv4Addr::new(SUBNET[0], SUBNET[1], SUBNET[2], last + 1))
+        let last = last.ok().context("a network has only 253 addresses")?;
+        Ok(self.address(last + 1))
+    }
+
+    /// `cargo xtask` adds these addresses to `NO_PROXY`.
+    fn address(&self, last: u8) -> Ipv4Addr {
+        Ipv4Addr::new(10, 86, self.device.number, last)
+    }
+
+    pub(super) fn host_address(&self) -> Ipv4Addr {
+        self.address(HOST)
+    }
+
+    /// Gives the host its address in the network. The kernel deletes the device with the switch.
+    pub(super) fn connect_host(&self) -> Result<()> {
+        let script = r#"
+            ip link add "$1" type veth peer name host netns "$2"
+            ip address add "$3/24" dev "$1"
+            ip link set "$1" up"#;
+        let mut shell = Command::new("sh");
+        shell.args(["-euc", script, "sh", &self.device.name]);
+        shell.arg(self.switch.file("ns/net"));
+        shell.arg(self.host_address().to_string());
+        run(shell.env("PATH", SYSTEM_PATH))?;
+        self.connect("host", true)
     }
 
     /// Creates a folder that machines can mount.
@@ -72,7 +99,7 @@ impl Network {
     /// Lets a name stand for an address. A name stays while its machine is off.
     pub(super) fn register(&self, name: &str, address: Ipv4Addr) -> Result<()> {
         ensure!(
-            address.octets().starts_with(&SUBNET),
+            address == self.address(address.octets()[3]),
             "{address} is not in the network; use `Network::new_address`"
         );
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
@@ -97,6 +124,6 @@ impl Network {
             false => &["nomaster"],
         };
         let mut ip = self.switch.enter(&["--net"]);
-        run(ip.args(["ip", "link", "set", port]).args(state)).map(drop)
+        run(ip.args(["ip", "link", "set", "dev", port]).args(state)).map(drop)
     }
 }
