@@ -1,5 +1,8 @@
 //! Gives the harness the servers that `cargo xtask` installs.
 
+use std::net::Ipv4Addr;
+use std::path::Path;
+
 use meson_harness::servers::{KubernetesServer, Servers, StoreServer};
 use meson_tests::{kubernetes::Kubernetes, s3::S3};
 use nix::sys::signal::Signal;
@@ -22,14 +25,14 @@ impl Servers for Installed {
         Some(Box::new(Running(Kubernetes::start_with(mounts)?)))
     }
 
-    fn start_store(&self) -> Option<Box<dyn StoreServer>> {
-        Some(Box::new(Running(S3::start()?)))
+    fn start_store(&self, host: Ipv4Addr, shared: &Path) -> Option<Box<dyn StoreServer>> {
+        Some(Box::new(Running(S3::start_at(host, shared)?)))
     }
 }
 
 impl KubernetesServer for Running<Kubernetes> {
-    fn host(&self) -> String {
-        self.0.host()
+    fn host(&self) -> Ipv4Addr {
+        self.0.host_address()
     }
 
     fn pool(&self, mounts: &[String]) -> String {

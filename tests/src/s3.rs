@@ -1,9 +1,9 @@
-//! A real S3 server, SeaweedFS, on free ports of the loopback address and with a folder of its own.
+//! A real S3 server, SeaweedFS, on free ports and with a folder of its own.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::path::Path;
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use meson_launcher::{Process, free_ports};
@@ -24,18 +24,34 @@ const PARTS: [&str; 4] = ["s3", "master", "volume", "filer"];
 pub struct S3 {
     command: Command,
     process: Process,
+    host: Ipv4Addr,
     ports: Vec<u16>,
+    /// The certificate of its authority.
+    authority: PathBuf,
     folder: tempfile::TempDir,
 }
 
 impl S3 {
     /// Returns the folder with SeaweedFS, or `None` if it is not installed.
-    pub fn programs() -> Option<std::path::PathBuf> {
+    pub fn programs() -> Option<PathBuf> {
         from_conda("MESON_SEAWEEDFS", "weed")
     }
 
     /// Starts a server and waits until it accepts requests. Returns `None` if SeaweedFS is not installed.
     pub fn start() -> Option<Self> {
+        Self::listening(Ipv4Addr::LOCALHOST)
+    }
+
+    /// Does the same for other machines. They reach this one at `host`, and see the folder `shared`.
+    pub fn start_at(host: Ipv4Addr, shared: &Path) -> Option<Self> {
+        let mut server = Self::listening(host)?;
+        let copy = shared.join(format!("ca-{}.pem", server.ports[0]));
+        std::fs::copy(&server.authority, &copy).expect("a copy");
+        server.authority = copy;
+        Some(server)
+    }
+
+    fn listening(host: Ipv4Addr) -> Option<Self> {
         let programs = Self::programs()?;
         let folder = tempfile::tempdir().expect("a folder");
         let users = json!({"identities": [{
@@ -44,11 +60,11 @@ impl S3 {
             "actions": ["Admin", "Read", "Write", "List"],
         }]});
         std::fs::write(folder.path().join("s3.json"), users.to_string()).expect("a file");
-        write_certificates(folder.path());
+        write_certificates(folder.path(), host);
         let ports = free_ports(2 * PARTS.len() + 1).expect("free ports");
         let mut weed = Command::new(programs.join("weed"));
         weed.args(["server", "-dir=.", "-filer", "-s3", "-s3.config=s3.json"])
-            .args(["-ip=127.0.0.1", "-ip.bind=127.0.0.1"])
+            .args([format!("-ip={host}"), format!("-ip.bind={host}")])
             .args(["-master.telemetry=false", "-s3.port.iceberg=0"])
             .args(["-master.volumeSizeLimitMB=256", "-volume.max=200"])
             // The default is a share of the disk, which is many gigabytes on a large one.
@@ -65,20 +81,22 @@ impl S3 {
         let mut server = Self {
             command: weed,
             process,
+            host,
             ports,
+            authority: folder.path().join("ca.pem"),
             folder,
         };
         wait_for("SeaweedFS accepts requests", DEADLINE, || {
             server.process.check().expect("SeaweedFS runs");
             // A process that another thread starts can still have the socket that tried this port.
-            let mut stream = TcpStream::connect(("127.0.0.1", server.ports[0])).ok()?;
+            let mut stream = TcpStream::connect((host, server.ports[0])).ok()?;
             stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;
             stream.read_exact(&mut [0]).ok()
         });
         let mut shell = Command::new(programs.join("weed"))
             .arg("shell")
             .arg(format!(
-                "-master=127.0.0.1:{}.{}",
+                "-master={host}:{}.{}",
                 server.ports[2], server.ports[3]
             ))
             .stdin(Stdio::piped())
@@ -95,13 +113,10 @@ impl S3 {
 
     /// Returns the table `[store]` of a coordinator that uses HTTPS.
     pub fn https_store(&self) -> String {
-        let (port, authority) = (
-            self.ports[2 * PARTS.len()],
-            self.folder.path().join("ca.pem"),
-        );
+        let (host, port, authority) = (self.host, self.ports[2 * PARTS.len()], &self.authority);
         format!(
             r#"url = "s3://meson/test"
-            options = {{ endpoint = "https://127.0.0.1:{port}", region = "us-east-1", access_key_id = "{ACCESS_KEY}", secret_access_key = "{SECRET_KEY}", ca_file = {authority:?} }}"#
+            options = {{ endpoint = "https://{host}:{port}", region = "us-east-1", access_key_id = "{ACCESS_KEY}", secret_access_key = "{SECRET_KEY}", ca_file = {authority:?} }}"#
         )
     }
 
@@ -110,12 +125,9 @@ impl S3 {
         BTreeMap::from([
             (
                 "AWS_ENDPOINT_URL",
-                format!("https://127.0.0.1:{}", self.ports[2 * PARTS.len()]),
+                format!("https://{}:{}", self.host, self.ports[2 * PARTS.len()]),
             ),
-            (
-                "AWS_CA_BUNDLE",
-                self.folder.path().join("ca.pem").display().to_string(),
-            ),
+            ("AWS_CA_BUNDLE", self.authority.display().to_string()),
             ("AWS_REGION", "us-east-1".to_owned()),
             ("AWS_ACCESS_KEY_ID", ACCESS_KEY.to_owned()),
             ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.to_owned()),
@@ -127,7 +139,7 @@ impl S3 {
         let file = self.folder.path().join("upload");
         std::fs::write(&file, content).expect("a file");
         // The filer has the objects of S3 as files, and needs no signature.
-        let url = format!("http://127.0.0.1:{}/buckets/meson/{key}", self.ports[6]);
+        let url = format!("http://{}:{}/buckets/meson/{key}", self.host, self.ports[6]);
         let mut put = Command::new("curl");
         put.args([
             "--fail-with-body",
@@ -166,7 +178,10 @@ impl S3 {
     /// Returns the options of a store on this server.
     pub fn options(&self) -> [(&'static str, String); 5] {
         [
-            ("endpoint", format!("http://127.0.0.1:{}", self.ports[0])),
+            (
+                "endpoint",
+                format!("http://{}:{}", self.host, self.ports[0]),
+            ),
             ("region", "us-east-1".to_owned()),
             ("access_key_id", ACCESS_KEY.to_owned()),
             ("secret_access_key", SECRET_KEY.to_owned()),
@@ -175,8 +190,8 @@ impl S3 {
     }
 }
 
-/// Writes an authority of its own, and a certificate for the loopback address.
-fn write_certificates(folder: &Path) {
+/// Writes an authority of its own, and a certificate for the address.
+fn write_certificates(folder: &Path, host: Ipv4Addr) {
     let key = || KeyPair::generate().expect("a key");
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -184,7 +199,7 @@ fn write_certificates(folder: &Path) {
         .distinguished_name
         .push(DnType::CommonName, "authority of the store");
     let authority = CertifiedIssuer::self_signed(authority, key()).expect("an authority");
-    let (server, key) = (CertificateParams::new(["127.0.0.1".to_owned()]), key());
+    let (server, key) = (CertificateParams::new([host.to_string()]), key());
     let server = server.and_then(|it| it.signed_by(&key, &authority));
     for (file, pem) in [
         ("ca.pem", authority.pem()),

@@ -35,10 +35,7 @@ async fn new_leaders_adopt_all_tasks() {
         ..Settings::default()
     })
     .await;
-    let (starts, gate) = (
-        three.folder.path().join("starts"),
-        three.folder.path().join("gate"),
-    );
+    let (starts, gate) = (three.shared("starts"), three.shared("gate"));
     mkfifo(&gate, Mode::S_IRWXU).expect("a gate");
     // Each task writes a line when it starts, and waits until the gate file exists.
     let file = three.workflow(&format!(

@@ -3,32 +3,43 @@
 use std::path::Path;
 
 use meson_harness::settings::Settings;
+use meson_launcher::machines::Placement;
 use meson_launcher::{Group, Programs, config, free_ports};
 
 use crate::{
     cluster::{alone, bin},
+    lost_data::copy,
     regions::until,
     upkeep::{Three, json, mesonctl, succeeds, text},
 };
 
 const NODES: [u64; 3] = [4, 5, 6];
 
-/// Writes a configuration for three new nodes in a folder of their own.
-fn configure(folder: &Path, store: &Path, ports: &[u16]) -> String {
+/// Starts a machine with the configuration for each new node. Returns their URLs.
+fn install(nodes: &mut Group, folder: &Path, store: &Path) -> String {
     let shards = Settings::default().shards;
-    let mut config = config::node("restored", "data-{node}");
-    config += &format!("secret = 'secret'\nshards = {shards}\n[http]\n");
+    let mut config = config::node("restored", "data");
+    config += &format!(
+        "secret = 'secret'\nshards = {shards}\n[http]\n{}",
+        config::OPEN_ACCESS
+    );
     config += &config::store(store);
-    config += "[cluster]\ncertificates = 'certs/node-{node}'\n";
+    config += "[cluster]\ncertificates = 'certs'\n";
     let executor = bin().join("meson-executor");
     config += &config::pool(["http://127.0.0.1:1"], &executor, "").expect("a user");
-    for (node, ports) in NODES.iter().zip(ports.chunks(2)) {
-        let [mesh, http] = [0, 1].map(|it| format!("127.0.0.1:{}", ports[it]));
-        config += &config::member(*node, mesh, &format!("http://{http}"));
+    let urls = NODES.map(|node| {
+        let address = nodes
+            .add(&format!("node-{node}"), &[store])
+            .expect("a machine");
+        let ports = free_ports(2).expect("free ports");
+        let url = format!("http://{address}:{}", ports[0]);
+        config += &config::member(node, format!("{address}:{}", ports[1]), &url);
+        url
+    });
+    for node in NODES {
+        std::fs::write(folder.join(format!("node-{node}/node.toml")), &config).expect("a file");
     }
-    let path = folder.join("nodes.toml");
-    std::fs::write(&path, config).expect("a file");
-    path.display().to_string()
+    urls.join(",")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,7 +60,10 @@ async fn new_nodes_continue_from_the_backup_of_a_lost_cluster() {
     succeeds(&three.urls, &["backup", &backup]).await;
     let again = mesonctl(&three.urls, &["backup", &backup]).await;
     assert!(text(&again).contains("exists already"), "{}", text(&again));
-    let old = three.cluster.folder().to_owned();
+    let (secret, store) = (
+        three.cluster.folder().join("secret"),
+        three.cluster.store_folder(None),
+    );
     let Three {
         cluster,
         folder: _all,
@@ -57,30 +71,41 @@ async fn new_nodes_continue_from_the_backup_of_a_lost_cluster() {
     } = three;
     cluster.stop().await;
 
-    let ports = free_ports(6).expect("free ports");
-    let config = configure(&folder, &old.join("store"), &ports);
-    std::fs::copy(old.join("secret"), folder.join("secret")).expect("the secret");
+    let placement = Placement::apart(&folder.join("network"), &[bin()]).expect("a network");
+    let mut nodes = Group::placed(&folder, placement);
+    let urls = install(&mut nodes, &folder, &store);
     let programs = Programs(bin());
     let made = programs.certificates(&folder.join("certs"), "restored", &["--nodes", "4-6"]);
     made.expect("certificates");
+    let mesond = |action: &str, node: u64| {
+        let mut mesond = programs.mesond(action, "node.toml");
+        mesond.args(["--node", &node.to_string()]);
+        mesond.current_dir(folder.join(format!("node-{node}")));
+        mesond
+    };
     for node in NODES {
-        let mut restore = programs.mesond("restore", &config);
-        restore.args(["--node", &node.to_string(), &backup]);
-        meson_launcher::run(&mut restore).expect("a restore");
-        let again = text(&restore.output().expect("mesond is built"));
+        let name = format!("node-{node}");
+        copy(&secret, &folder.join(&name));
+        copy(backup.as_ref(), &folder.join(&name));
+        copy(
+            &folder.join("certs").join(&name),
+            &folder.join(&name).join("certs"),
+        );
+        let restore = || {
+            nodes.placement.on(
+                &name,
+                mesond("restore", node).arg("backup"),
+                meson_launcher::run,
+            )
+        };
+        restore().expect("a restore");
+        let again = restore().expect_err("a refusal").to_string();
         assert!(again.contains("has data already"), "{again}");
     }
-    let mut nodes = Group::new(&folder);
-    for node in NODES.map(|it| it.to_string()) {
-        let mut start = programs.mesond("start", &config);
-        let started = nodes.start(&format!("node-{node}"), start.args(["--node", &node]));
+    for node in NODES {
+        let started = nodes.start(&format!("node-{node}"), &mut mesond("start", node));
         started.expect("mesond is built");
     }
-    let urls: Vec<String> = ports
-        .chunks(2)
-        .map(|ports| format!("http://127.0.0.1:{}", ports[1]))
-        .collect();
-    let urls = urls.join(",");
     until("the new nodes serve the old run", async || {
         mesonctl(&urls, &["status", &run]).await.status.success()
     })

@@ -61,6 +61,7 @@ pub(crate) fn patient(settings: Settings) -> Settings {
         fault_ms: 5_000,
         recover_ms: 600_000,
         end_ms: 600_000,
+        apart: true,
         servers: Some(&meson_chaos::servers::Installed),
         ..settings
     }

@@ -10,7 +10,7 @@ use crate::{
     upkeep::{DEADLINE, Three, json, mesonctl, succeeds, text},
 };
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     let copied = std::process::Command::new("cp")
         .arg("-a")
         .args([from, to])
@@ -74,8 +74,8 @@ async fn is_repaired(three: &mut Three, cause: &str) {
 async fn node_with_lost_or_old_data_repairs_itself() {
     let _alone = alone();
     let mut three = Three::start().await;
-    let nodes = three.cluster.folder().join("nodes");
-    let (data, other) = (nodes.join("data-3"), nodes.join("other-3"));
+    let data = three.cluster.data(3);
+    let other = data.with_file_name("other-3");
     works(&three).await;
     assert!(three.cluster.stop_node(3).await.unwrap(), "it was killed");
     copy(&data, &other);
@@ -105,12 +105,12 @@ async fn node_with_lost_or_old_data_repairs_itself() {
     }
     std::fs::remove_dir_all(data.join("shards")).expect("a folder");
     // It starts on an empty folder, and notices that its own returns.
-    let (away, log) = (nodes.join("away-3"), three.cluster.log(3));
+    let (away, log) = (data.with_file_name("away-3"), three.cluster.log(3));
     let has_logged = |text: &str| std::fs::read_to_string(&log).expect("a log").contains(text);
     std::fs::rename(&data, &away).expect("a folder");
     three.cluster.start_node(3).expect("it starts");
     until("node 3 waits", async || data.join("birth.json").exists()).await;
-    std::fs::rename(&data, nodes.join("empty-3")).expect("a folder");
+    std::fs::rename(&data, data.with_file_name("empty-3")).expect("a folder");
     std::fs::rename(&away, &data).expect("a folder");
     until("it reads its own folder", async || {
         has_logged("shards holds nothing")

@@ -103,7 +103,7 @@ async fn global_runs_continue_and_regional_runs_wait() {
     let _alone = alone();
     let mut three = Three::start_with(&settings()).await;
     let (_, node, master) = REGIONS[1];
-    let gate = three.folder.path().join("gate");
+    let gate = three.shared("gate");
     let gate = gate.display();
     let regional = three.workflow(&format!(
         "a = command(run = \"while [ ! -e {gate} ]; do sleep 0.2; done\")\n\

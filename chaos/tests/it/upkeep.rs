@@ -1,6 +1,7 @@
 //! Work of operators on a running cluster: rolling restarts, and a node that is away for a while.
 
 use std::{
+    path::PathBuf,
     process::Output,
     sync::{
         Arc,
@@ -52,6 +53,11 @@ impl Three {
             urls,
             folder,
         }
+    }
+
+    /// Returns a path that the agents share with the test.
+    pub(crate) fn shared(&self, name: &str) -> PathBuf {
+        self.cluster.directory().traces.with_file_name(name)
     }
 
     pub(crate) fn workflow(&self, text: &str) -> String {
@@ -210,7 +216,7 @@ async fn node_catches_up_after_a_long_absence() {
 async fn client_gets_the_end_of_a_run_after_a_leader_change() {
     let _alone = alone();
     let three = Three::start().await;
-    let gate = three.folder.path().join("gate");
+    let gate = three.shared("gate");
     let file = three.workflow(&format!(
         "a = command(run = \"until test -e {}; do sleep 0.05; done\")\nworkflow(name = \"gated\", flow = start >> a >> end)\n",
         gate.display()

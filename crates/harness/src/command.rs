@@ -247,6 +247,8 @@ async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode
             let settings = Settings {
                 previous: options.previous.clone(),
                 shipped_timing: options.shipped_timing,
+                // `mesonctl chaos` adds no network to a user's machine.
+                apart: servers.is_some(),
                 own,
                 servers,
                 ..settings

@@ -1,5 +1,8 @@
 //! Servers that some scenarios need. They are not part of an installation.
 
+use std::net::Ipv4Addr;
+use std::path::Path;
+
 use nix::sys::signal::Signal;
 
 /// Starts servers. `None`: the server is not installed.
@@ -8,13 +11,14 @@ pub trait Servers: std::fmt::Debug + Sync {
     fn has_store(&self) -> bool;
     /// The containers see the files at `mounts`.
     fn start_kubernetes(&self, mounts: &[String]) -> Option<Box<dyn KubernetesServer>>;
-    fn start_store(&self) -> Option<Box<dyn StoreServer>>;
+    /// The server listens at `host`, and writes the certificate of its authority to the folder `shared`.
+    fn start_store(&self, host: Ipv4Addr, shared: &Path) -> Option<Box<dyn StoreServer>>;
 }
 
 /// A Kubernetes cluster. Dropping it ends it.
 pub trait KubernetesServer: Send + Sync {
     /// Returns the address at which Pods reach this machine.
-    fn host(&self) -> String;
+    fn host(&self) -> Ipv4Addr;
     /// Returns the `[[pool]]` for a coordinator.
     fn pool(&self, mounts: &[String]) -> String;
     fn signal(&self, program: &str, signal: Signal);

@@ -26,7 +26,7 @@ impl Site {
         let folder = home.join(format!("site-{node}"));
         fs::create_dir(&folder)?;
         let (programs, mut running) = (Programs(programs.to_owned()), Group::new(&folder));
-        let mut master = programs.master(0, &folder.join("master"));
+        let mut master = programs.master(([127, 0, 0, 1], 0).into(), &folder.join("master"));
         let master = ready(running.start("master", &mut master)?).await?;
         let resources = format!("cpus:64;mem:65536;disk:{DISK}");
         let mut agent = programs.agent(&master, &resources, &folder.join("agent"));

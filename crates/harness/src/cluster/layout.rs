@@ -9,13 +9,18 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use meson_core::definition::Replication;
+use meson_launcher::machines::Placement;
 use meson_launcher::{Programs, config, end_of_log, free_ports};
 use meson_protocol::moments;
 
 use crate::{proxy::Network, servers::StoreServer, settings::Settings};
 
 pub(super) const CLUSTER: &str = "chaos";
-pub(super) const TRACES: &str = "traces";
+
+/// Only the coordinators see this subfolder.
+const STORES: &str = "stores";
+/// Only the agents see this subfolder.
+const SHARED: &str = "shared";
 
 /// Addresses and files for readers.
 #[derive(Clone, Debug)]
@@ -24,32 +29,69 @@ pub struct Directory {
     pub nodes: BTreeMap<u64, String>,
     /// The Mesos masters.
     pub masters: Vec<String>,
-    /// The file to which steps write their executions.
+    /// The file to which steps write their executions. All agents share its folder.
     pub traces: PathBuf,
 }
 
 /// Addresses of all processes.
 pub(super) struct Addresses {
-    /// The address of this machine for steps.
-    host: String,
-    http: BTreeMap<u64, u16>,
-    mesh: BTreeMap<u64, u16>,
-    masters: Vec<u16>,
+    http: BTreeMap<u64, SocketAddr>,
+    mesh: BTreeMap<u64, SocketAddr>,
+    masters: Vec<SocketAddr>,
 }
 
 impl Addresses {
-    pub(super) fn choose(settings: &Settings, host: &str) -> Result<Self> {
-        let (nodes, pools) = (settings.nodes, settings.pools().len());
-        let count = usize::try_from(nodes)?;
-        let mut ports = free_ports(2 * count + pools)?.into_iter();
-        let masters = ports.by_ref().take(pools).collect();
+    /// Adds a machine for each server. Each has a subfolder of `folder`. `for_pods` is the address at which Pods reach the host.
+    pub(super) fn choose(
+        settings: &Settings,
+        folder: &Path,
+        placement: &mut Placement,
+        for_pods: Option<Ipv4Addr>,
+    ) -> Result<Self> {
+        let at = |address| anyhow::Ok(SocketAddr::from((address, free_ports(1)?[0])));
+        let (mut http, mut mesh) = (BTreeMap::new(), BTreeMap::new());
+        for node in 1..=settings.nodes {
+            let folders = [node_folder(folder, node), folder.join(STORES)];
+            let address = placement.add(&format!("node-{node}"), &folders)?;
+            http.insert(node, at(for_pods.unwrap_or(address))?);
+            mesh.insert(node, at(address)?);
+        }
+        for agent in 1..=settings.agents {
+            let folders = [agent_folder(folder, agent), folder.join(SHARED)];
+            placement.add(&format!("agent-{agent}"), &folders)?;
+        }
+        let master = |pool| {
+            let name = format!("master-{pool}");
+            at(placement.add(&name, &[folder.join(&name)])?)
+        };
+        let masters = (0..settings.pools().len()).map(master);
         Ok(Self {
-            host: host.to_owned(),
-            http: (1..=nodes).zip(ports.by_ref().take(count)).collect(),
-            mesh: (1..=nodes).zip(ports).collect(),
-            masters,
+            http,
+            mesh,
+            masters: masters.collect::<Result<_>>()?,
         })
     }
+}
+
+/// Creates the folder of a cluster, and returns its path without links. Processes are recognized by their working directories.
+pub(super) fn create(folder: &Path) -> Result<PathBuf> {
+    for part in ["logs", SHARED] {
+        std::fs::create_dir_all(folder.join(part))
+            .with_context(|| format!("make {} in {}", part, folder.display()))?;
+    }
+    Ok(folder.canonicalize()?)
+}
+
+pub(super) fn traces(folder: &Path) -> PathBuf {
+    folder.join(SHARED).join("traces")
+}
+
+fn node_folder(folder: &Path, node: u64) -> PathBuf {
+    folder.join(format!("nodes/{node}"))
+}
+
+fn agent_folder(folder: &Path, agent: u64) -> PathBuf {
+    folder.join(format!("agents/{agent}"))
 }
 
 /// Files and addresses of a cluster.
@@ -60,40 +102,36 @@ pub(super) struct Layout {
     pub(super) settings: Settings,
     /// The members in the configurations, after the first change of the shape. `None`: the founders.
     pub(super) members: Option<BTreeSet<u64>>,
-    /// The ports at which coordinators reach the masters.
-    pub(super) pool_ports: Vec<u16>,
+    /// The addresses at which coordinators reach the masters.
+    pub(super) pools: Vec<SocketAddr>,
     /// How often the cluster was restored from a backup.
     pub(super) restores: u64,
 }
 
 impl Layout {
     pub(super) fn new(
-        bin: &Path,
-        folder: &Path,
+        bin: PathBuf,
+        folder: PathBuf,
         addresses: Addresses,
         settings: &Settings,
     ) -> Result<Self> {
-        for part in ["logs", "agents", "store", "nodes", "master"] {
-            std::fs::create_dir_all(folder.join(part))
-                .with_context(|| format!("make {} in {}", part, folder.display()))?;
-        }
-        // Absolute and without links, because processes are recognized by their working directories.
-        let folder = folder.canonicalize()?;
         std::fs::write(folder.join("secret"), "a secret for tests only")?;
         let layout = Self {
-            programs: Programs(
-                bin.canonicalize()
-                    .with_context(|| format!("cannot find the folder {}", bin.display()))?,
-            ),
+            programs: Programs(bin),
             folder,
-            pool_ports: addresses.masters.clone(),
+            pools: addresses.masters.clone(),
             restores: 0,
             members: None,
             addresses,
             settings: settings.clone(),
         };
-        for region in &settings.stores {
-            std::fs::create_dir_all(layout.store(Some(region)))?;
+        for region in settings
+            .stores
+            .iter()
+            .map(|it| Some(it.as_str()))
+            .chain([None])
+        {
+            std::fs::create_dir_all(layout.store(region))?;
         }
         Ok(layout)
     }
@@ -117,6 +155,10 @@ impl Layout {
         &self.folder
     }
 
+    pub(super) fn stores(&self) -> PathBuf {
+        self.folder.join(STORES)
+    }
+
     /// Returns the folder of a region's store. `None`: the default store.
     pub(super) fn store(&self, region: Option<&str>) -> PathBuf {
         let region = region.or(self.settings.default_store.as_deref());
@@ -126,13 +168,17 @@ impl Layout {
             .stores
             .iter()
             .position(|it| Some(it.as_str()) == region);
-        self.folder
+        self.stores()
             .join(own.map_or("store".to_owned(), |it| format!("store-{it}")))
     }
 
     /// Returns the name of the socket for aimed faults. A running cluster has its port for itself.
     pub(super) fn moments_socket(&self) -> String {
-        format!("meson-chaos-{}-{}", std::process::id(), self.master_port(0))
+        format!(
+            "meson-chaos-{}-{}",
+            std::process::id(),
+            self.master_address(0).port()
+        )
     }
 
     pub(super) fn certificates(&self) -> PathBuf {
@@ -140,7 +186,7 @@ impl Layout {
     }
 
     pub(super) fn data(&self, node: u64) -> PathBuf {
-        self.folder.join(format!("nodes/data-{}", self.id(node)))
+        node_folder(&self.folder, node).join(format!("data-{}", self.id(node)))
     }
 
     /// Returns the number of a node in its configuration. Each restore needs new ones.
@@ -150,11 +196,11 @@ impl Layout {
 
     /// Returns the file that sets a coordinator's own clock.
     pub(super) fn clock(&self, node: u64) -> PathBuf {
-        self.folder.join(format!("nodes/clock-{node}"))
+        node_folder(&self.folder, node).join("clock")
     }
 
     pub(super) fn config(&self, node: u64) -> PathBuf {
-        self.folder.join(format!("nodes/{node}.toml"))
+        node_folder(&self.folder, node).join("node.toml")
     }
 
     pub(super) fn log(&self, name: &str) -> PathBuf {
@@ -170,33 +216,29 @@ impl Layout {
     }
 
     pub(super) fn agent(&self, agent: u64) -> PathBuf {
-        self.agents().join(agent.to_string())
+        agent_folder(&self.folder, agent)
     }
 
     /// Returns the folder of a master, by its index among the pools.
     pub(super) fn master(&self, pool: usize) -> PathBuf {
-        self.folder.join(format!("master/{pool}"))
+        self.folder.join(format!("master-{pool}"))
     }
 
-    pub(super) fn master_port(&self, pool: usize) -> u16 {
-        let port = self.addresses.masters.get(pool);
-        port.copied().unwrap_or_default()
+    pub(super) fn master_address(&self, pool: usize) -> SocketAddr {
+        self.addresses.masters[pool]
     }
 
     pub(super) fn master_url(&self, pool: usize) -> String {
-        format!("http://127.0.0.1:{}", self.master_port(pool))
+        format!("http://{}", self.master_address(pool))
     }
 
     pub(super) fn url(&self, node: u64) -> String {
-        let port = self.addresses.http.get(&node).copied().unwrap_or_default();
-        format!("http://{}:{port}", self.addresses.host)
+        format!("http://{}", self.addresses.http[&node])
     }
 
     /// Returns the address at which each node listens for the others.
-    pub(super) fn mesh(&self) -> BTreeMap<u64, SocketAddr> {
-        let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let ports = self.addresses.mesh.iter();
-        ports.map(|(node, port)| (*node, at(*port))).collect()
+    pub(super) fn mesh(&self) -> &BTreeMap<u64, SocketAddr> {
+        &self.addresses.mesh
     }
 
     pub(super) fn directory(&self) -> Directory {
@@ -207,8 +249,29 @@ impl Layout {
             masters: (0..self.addresses.masters.len())
                 .map(|pool| self.master_url(pool))
                 .collect(),
-            traces: self.folder.join(TRACES),
+            traces: traces(&self.folder),
         }
+    }
+
+    /// Gives each coordinator a copy of the secret, and of the certificates if there are any.
+    pub(super) fn copy_keys(&self) -> Result<()> {
+        let certificates = std::fs::read_dir(self.certificates().join("coordinators"));
+        let mut keys = vec![self.folder.join("secret")];
+        for entry in certificates.into_iter().flatten() {
+            keys.push(entry?.path());
+        }
+        for node in 1..=self.settings.nodes {
+            let own = self.keys(node);
+            std::fs::create_dir_all(&own)?;
+            for key in &keys {
+                std::fs::copy(key, own.join(key.file_name().unwrap_or_default()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn keys(&self, node: u64) -> PathBuf {
+        node_folder(&self.folder, node).join("keys")
     }
 
     /// Writes the configuration of a coordinator. `pool` is an additional part of it.
@@ -238,7 +301,7 @@ impl Layout {
             self.id(node),
             settings.region(node),
             text(&self.data(node)),
-            text(&self.folder.join("secret")),
+            text(&self.keys(node).join("secret")),
         );
         if settings.groups.is_empty() {
             writeln!(toml, "shards = {}", settings.shards)?;
@@ -246,14 +309,13 @@ impl Layout {
         if !is_alone {
             writeln!(toml, "zone = {:?}", settings.zone(node))?;
         }
-        let listen = self.url(node).replace("http://", "");
-        write!(toml, "\n[http]\nlisten = {listen:?}\n")?;
+        let listen = self.addresses.http[&node];
+        write!(toml, "\n[http]\nlisten = \"{listen}\"\n")?;
         if is_alone {
             writeln!(toml, "advertise = [{:?}]", self.url(node))?;
         }
-        if settings.kubernetes.is_some() {
-            // Pods do not reach the loopback address.
-            toml.push_str("tokens = false\ninsecure = true\n");
+        if !listen.ip().is_loopback() {
+            toml.push_str(config::OPEN_ACCESS);
         }
         if let Some(limit) = settings.max_load {
             writeln!(toml, "\n[runs]\nmax_load = {limit}")?;
@@ -285,7 +347,7 @@ impl Layout {
         let executor = self.program("meson-executor")?;
         for (index, region) in settings.pools().iter().enumerate() {
             let name = settings.pool_name(index);
-            let master = format!("http://127.0.0.1:{}", self.pool_ports[index]);
+            let master = format!("http://{}", self.pools[index]);
             // Without a cache, each input must come from the store.
             toml += &config::pool([master], &executor, ", cpus = 0.1, mem = 64, cache = \"\"")?;
             writeln!(toml, "name = {name:?}\nregion = {region:?}")?;
@@ -312,7 +374,7 @@ impl Layout {
         let mesh = self.mesh();
         let timing = self.settings.timing;
         let own = mesh.get(&node).context("the node has no address")?;
-        let certificates = self.certificates().join("coordinators");
+        let certificates = self.keys(node);
         let joins = node > self.settings.founders() || self.members.is_some();
         write!(
             toml,
@@ -363,13 +425,19 @@ mod tests {
     use super::*;
     use crate::settings::Group;
 
+    fn on_host(folder: &Path, settings: &Settings) -> Layout {
+        let addresses = Addresses::choose(settings, folder, &mut Placement::default(), None);
+        Layout::new(folder.into(), folder.into(), addresses.unwrap(), settings).unwrap()
+    }
+
     /// Returns the configuration of node 2, and its network.
     async fn second(settings: &Settings) -> (toml::Table, Network) {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("meson-executor"), "").unwrap();
-        let addresses = Addresses::choose(settings, "127.0.0.1").unwrap();
-        let layout = Layout::new(folder.path(), folder.path(), addresses, settings).unwrap();
-        let network = Network::open(&layout.mesh(), 1).await.unwrap();
+        let layout = on_host(folder.path(), settings);
+        let network = Network::open(Ipv4Addr::LOCALHOST, layout.mesh(), 1)
+            .await
+            .unwrap();
         let text = layout.config_text(2, &network, None).unwrap();
         (text.parse().unwrap(), network)
     }
@@ -426,9 +494,7 @@ mod tests {
     #[test]
     fn missing_program_is_named_in_the_error() {
         let folder = tempfile::tempdir().unwrap();
-        let settings = Settings::default();
-        let addresses = Addresses::choose(&settings, "127.0.0.1").unwrap();
-        let layout = Layout::new(folder.path(), folder.path(), addresses, &settings).unwrap();
+        let layout = on_host(folder.path(), &Settings::default());
         let error = layout.program("mesond").unwrap_err().to_string();
         assert!(error.contains("mesond is missing"), "{error}");
     }

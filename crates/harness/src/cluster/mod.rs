@@ -1,4 +1,5 @@
 //! A cluster of real processes: coordinators, a Mesos master, agents, and the network between them.
+//! With [`Settings::apart`], each has its own machine, and the harness runs on the host.
 //!
 //! * `layout`: files and configurations. * `reading`: metrics. * `pods`: a Kubernetes cluster in place of Mesos.
 //! * `disk`: a disk that can be full. * `clocks`: a clock that can be set.
@@ -34,6 +35,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 pub use meson_launcher::http::{Answer, Http};
+use meson_launcher::machines::Placement;
 use meson_launcher::{Process, left};
 use nix::{sys::signal::Signal, unistd::Pid};
 use tokio::time::{Instant, sleep};
@@ -93,6 +95,7 @@ pub struct Cluster {
     relays: Vec<Relay>,
     syncs: BTreeMap<u64, SyncDelay>,
     local_files: Option<LocalFiles>,
+    placement: Placement,
 }
 
 impl Cluster {
@@ -108,24 +111,34 @@ impl Cluster {
         small_disks: Option<&[u64]>,
         recorder: &Recorder,
     ) -> Result<Self> {
+        let (folder, found) = (layout::create(folder)?, bin.canonicalize());
+        let bin = found.with_context(|| format!("cannot find the folder {}", bin.display()))?;
+        let traces = layout::traces(&folder);
         let kubernetes = match &settings.kubernetes {
-            Some(mounts) => Some(pods::start(folder, mounts, settings.servers).await?),
+            Some(mounts) => Some(pods::start(&traces, mounts, settings.servers).await?),
             None => None,
         };
+        let mut placement = Placement::default();
+        if settings.apart && kubernetes.is_none() && settings.own.is_empty() {
+            let programs = [std::slice::from_ref(&bin), settings.previous.as_slice()].concat();
+            placement = Placement::apart(&folder.join("network"), &programs)?;
+            recorder.progress(match placement.is_apart() {
+                true => "each server has a machine of its own",
+                false => "all servers share this machine, because separate ones need root",
+            });
+        }
+        let (host, for_pods) = (
+            placement.host_address(),
+            kubernetes.as_ref().map(|it| it.host()),
+        );
+        let addresses = Addresses::choose(settings, &folder, &mut placement, for_pods)?;
+        let layout = Layout::new(bin, folder, addresses, settings)?;
+        let start_store = || settings.servers?.start_store(host, &layout.stores());
         let store = settings
             .s3
-            .then(|| {
-                settings
-                    .servers
-                    .and_then(|it| it.start_store())
-                    .context("SeaweedFS is missing")
-            })
-            .transpose()?;
-        let host = kubernetes.as_ref().map(|it| it.host());
-        let host = host.as_deref().unwrap_or("127.0.0.1");
-        let addresses = Addresses::choose(settings, host)?;
-        let layout = Layout::new(bin, folder, addresses, settings)?;
-        let network = Network::open(&layout.mesh(), seed).await?;
+            .then(|| start_store().context("SeaweedFS is missing"));
+        let store = store.transpose()?;
+        let network = Network::open(host, layout.mesh(), seed).await?;
         for from in 1..=settings.nodes {
             for to in from + 1..=settings.nodes {
                 let pair = [settings.region(from), settings.region(to)];
@@ -159,15 +172,17 @@ impl Cluster {
             syncs: BTreeMap::new(),
             kubernetes,
             store,
+            placement,
         };
         for node in small_disks.unwrap_or_default() {
             let disk = SmallDisk::mount(&cluster.layout.data(*node))?;
             cluster.disks.push(disk);
         }
         cluster.certificates().await?;
+        cluster.layout.copy_keys()?;
         for pool in (0..settings.pools().len()).filter(|_| !settings.direct) {
-            let relay = Relay::open(cluster.layout.master_port(pool)).await?;
-            cluster.layout.pool_ports[pool] = relay.port;
+            let relay = Relay::open(host, cluster.layout.master_address(pool)).await?;
+            cluster.layout.pools[pool] = relay.address;
             cluster.relays.push(relay);
         }
         cluster.write_configs()?;
@@ -306,8 +321,8 @@ impl Cluster {
             }
             clocks::follow(&mut command, &clock)?;
         }
-        let log = self.log(node);
-        let spawn = || spawn_apart(command, &log);
+        let name = format!("node-{node}");
+        let spawn = starter(&mut self.placement, &self.layout, &name, command)?;
         let process = match self.settings.slow_disks {
             true => self.syncs.entry(node).or_default().around(spawn)?,
             false => spawn()?,
@@ -381,19 +396,21 @@ impl Cluster {
             .signal(signal)
     }
 
-    /// Sends SIGKILL to an agent. With `everything`, also to all processes that run on it, as if its machine
-    /// had failed.
+    /// Sends SIGKILL to an agent. With `everything`, its machine loses its power. On the host, all processes of the agent
+    /// get SIGKILL instead.
     ///
     /// # Errors
     /// The signal cannot be sent.
     pub async fn kill_agent(&mut self, agent: u64, everything: bool) -> Result<()> {
-        if let Some(process) = self.agents.remove(&agent) {
-            process.kill().await?;
+        let (process, folder) = (self.agents.remove(&agent), self.layout.agent(agent));
+        match process {
+            _ if everything => {
+                self.placement
+                    .cut_power(&format!("agent-{agent}"), process, &folder)
+            }
+            Some(process) => process.kill().await,
+            None => Ok(()),
         }
-        if everything {
-            left::kill(&self.layout.agent(agent), "").await;
-        }
-        Ok(())
     }
 
     /// Starts an agent.
@@ -412,8 +429,8 @@ impl Cluster {
         };
         command.args(["--hostname", &host]);
         command.args(["--domain", &format!("{region}/a")]);
-        let log = self.layout.log(&format!("agent-{agent}"));
-        let spawn = || spawn_apart(command, &log);
+        let name = format!("agent-{agent}");
+        let spawn = starter(&mut self.placement, &self.layout, &name, command)?;
         let process = match &self.local_files {
             Some(files) => files.around(spawn)?,
             None => spawn()?,
@@ -470,6 +487,12 @@ impl Cluster {
         (1..=self.settings.agents).find(|agent| file.starts_with(self.layout.agent(*agent)))
     }
 
+    /// Returns the process that has this id on the agent with this file. `None`: it has ended.
+    #[must_use]
+    pub fn process_of(&self, file: &Path, id: i32) -> Option<i32> {
+        left::with_own_id(&self.layout.agent(self.agent_of(file)?), id)
+    }
+
     /// Sends SIGKILL to one process on an agent, but not to its children.
     pub fn kill_process(&self, pid: i32) {
         left::kill_one(pid, &self.layout.agents());
@@ -480,13 +503,14 @@ impl Cluster {
     /// # Errors
     /// The program cannot be started.
     pub fn start_master(&mut self, pool: usize) -> Result<()> {
-        let (port, folder) = (self.layout.master_port(pool), self.layout.master(pool));
-        let mut command = self.layout.programs.master(port, &folder);
+        let (address, folder) = (self.layout.master_address(pool), self.layout.master(pool));
+        let mut command = self.layout.programs.master(address, &folder);
         command
             .args(["--agent-ping-timeout=2secs", "--max-agent-ping-timeouts=5"])
             .args(["--allocation-interval=200ms"])
             .args(["--agent-reregister-timeout=10secs"]);
-        let process = spawn_apart(command, &self.layout.log(&format!("master-{pool}")))?;
+        let name = format!("master-{pool}");
+        let process = starter(&mut self.placement, &self.layout, &name, command)?()?;
         self.masters.insert(pool, process);
         Ok(())
     }
@@ -659,9 +683,19 @@ impl Cluster {
     }
 }
 
-/// Starts a process in a group of its own, so that Ctrl-C does not reach it. The harness ends it in order.
-fn spawn_apart(mut command: Command, log: &Path) -> Result<Process> {
-    Process::spawn(command.process_group(0), log)
+/// Starts the machine of a server, and returns the function that starts its process.
+///
+/// The process gets a group of its own, so that Ctrl-C does not reach it. The harness ends it in order.
+fn starter<'a>(
+    placement: &'a mut Placement,
+    layout: &Layout,
+    name: &'a str,
+    mut command: Command,
+) -> Result<impl FnOnce() -> Result<Process> + Send + use<'a>> {
+    placement.power_on(name)?;
+    let log = layout.log(name);
+    let start = move |it: &mut Command| Process::spawn(it.process_group(0), &log);
+    Ok(move || placement.on(name, &mut command, start))
 }
 
 /// Sends a signal to all processes, and kills those that do not end.

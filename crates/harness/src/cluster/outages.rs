@@ -34,10 +34,19 @@ impl Cluster {
     }
 
     /// Kills a coordinator so that its peers get no packet. Drop the result before its next start.
-    pub(crate) async fn cut_power(&mut self, node: u64) -> Result<SilentSockets> {
+    pub(crate) async fn cut_power(&mut self, node: u64) -> Result<Option<SilentSockets>> {
         let process = self.pid(node);
-        let sockets =
-            SilentSockets::of(process.with_context(|| format!("node {node} does not run"))?);
+        let process = process.with_context(|| format!("node {node} does not run"))?;
+        let sockets = match self.placement.is_apart() {
+            true => {
+                let (server, data) = (self.nodes.remove(&node), self.data(node));
+                let name = format!("node-{node}");
+                self.placement
+                    .cut_power(&name, server, &data)
+                    .map(|()| None)
+            }
+            false => SilentSockets::of(process).map(Some),
+        };
         self.kill_node(node).await?;
         sockets
     }

@@ -5,21 +5,18 @@ use std::{os::unix::fs::PermissionsExt, path::Path};
 use anyhow::{Context, Result};
 use tokio::task::{block_in_place, spawn_blocking};
 
-use super::layout::TRACES;
 use crate::history::TaskAtEnd;
 use crate::servers::{KubernetesServer, Servers};
 
-/// Starts a Kubernetes cluster. Its containers see `mounts`, and can write to the traces of `folder`.
+/// Starts a Kubernetes cluster. Its containers see `mounts`, and can write to the file `traces`.
 pub(super) async fn start(
-    folder: &Path,
+    traces: &Path,
     mounts: &[String],
     servers: Option<&'static dyn Servers>,
 ) -> Result<Box<dyn KubernetesServer>> {
-    std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
-    let traces = folder.canonicalize()?.join(TRACES);
-    std::fs::write(&traces, "")?;
+    std::fs::write(traces, "")?;
     // Steps run as another user.
-    std::fs::set_permissions(&traces, PermissionsExt::from_mode(0o666))?;
+    std::fs::set_permissions(traces, PermissionsExt::from_mode(0o666))?;
     let mut mounts = mounts.to_vec();
     mounts.push(format!("{}:rw", traces.display()));
     let started = spawn_blocking(move || servers?.start_kubernetes(&mounts)).await?;

@@ -1,22 +1,22 @@
 //! A TCP relay between the coordinators and a Mesos master. The agents reach the master without it.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::{sync::watch, task::JoinSet};
 
 /// Dropping it closes all connections.
 pub(super) struct Relay {
-    pub(super) port: u16,
+    pub(super) address: SocketAddr,
     is_cut: watch::Sender<bool>,
     _task: JoinSet<()>,
 }
 
 impl Relay {
-    pub(super) async fn open(to: u16) -> std::io::Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (port, (is_cut, cuts), mut task) = (
-            listener.local_addr()?.port(),
+    pub(super) async fn open(host: Ipv4Addr, to: SocketAddr) -> std::io::Result<Self> {
+        let listener = TcpListener::bind((host, 0)).await?;
+        let (address, (is_cut, cuts), mut task) = (
+            listener.local_addr()?,
             watch::channel(false),
             JoinSet::new(),
         );
@@ -33,7 +33,7 @@ impl Relay {
             }
         });
         Ok(Self {
-            port,
+            address,
             is_cut,
             _task: task,
         })
@@ -44,8 +44,8 @@ impl Relay {
     }
 }
 
-async fn copy(mut client: TcpStream, to: u16) -> std::io::Result<(u64, u64)> {
-    let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, to)).await?;
+async fn copy(mut client: TcpStream, to: SocketAddr) -> std::io::Result<(u64, u64)> {
+    let mut server = TcpStream::connect(to).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     tokio::io::copy_bidirectional(&mut client, &mut server).await

@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     io,
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
@@ -26,8 +26,8 @@ const MOST_CLIENTS: usize = 64;
 const BUFFER_BYTES: usize = 4 << 20;
 
 /// Opens a socket that holds a burst while this process is busy. With the default buffer, a link without a fault would lose packets.
-pub(super) async fn open_socket() -> io::Result<UdpSocket> {
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+pub(super) async fn open_socket(address: IpAddr) -> io::Result<UdpSocket> {
+    let socket = UdpSocket::bind((address, 0)).await?;
     socket2::SockRef::from(&socket).set_recv_buffer_size(BUFFER_BYTES)?;
     Ok(socket)
 }
@@ -66,7 +66,7 @@ impl Link {
                         Some(upstream) => upstream.clone(),
                         None if clients.len() >= MOST_CLIENTS => continue,
                         None => {
-                            let upstream = open_socket().await?;
+                            let upstream = open_socket(front.local_addr()?.ip()).await?;
                             upstream.connect(self.to).await?;
                             let upstream = Arc::new(upstream);
                             clients.insert(client, upstream.clone());

@@ -21,7 +21,7 @@ mod timer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
+    net::{Ipv4Addr, SocketAddr},
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -51,11 +51,15 @@ pub struct Network {
 }
 
 impl Network {
-    /// Opens links between all nodes, which listen at these addresses.
+    /// Opens links between all nodes, which listen at these addresses. They reach this machine at `host`.
     ///
     /// # Errors
     /// No socket is free.
-    pub async fn open(nodes: &BTreeMap<Node, SocketAddr>, seed: u64) -> Result<Self> {
+    pub async fn open(
+        host: Ipv4Addr,
+        nodes: &BTreeMap<Node, SocketAddr>,
+        seed: u64,
+    ) -> Result<Self> {
         let mut network = Self {
             nodes: nodes.keys().copied().collect(),
             rules: BTreeMap::new(),
@@ -69,7 +73,7 @@ impl Network {
             network.rules.insert(*pair, Rules::default());
         }
         for (from, to) in pairs {
-            let socket = link::open_socket()
+            let socket = link::open_socket(host.into())
                 .await
                 .context("open a socket of the proxy")?;
             network.sockets.insert((from, to), socket.local_addr()?);

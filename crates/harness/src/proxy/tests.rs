@@ -21,12 +21,14 @@ const NEVER: Duration = Duration::from_millis(150);
 impl Two {
     async fn open() -> Self {
         let one = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let two = link::open_socket().await.unwrap();
+        let two = link::open_socket(Ipv4Addr::LOCALHOST.into()).await.unwrap();
         let nodes = [
             (1, one.local_addr().unwrap()),
             (2, two.local_addr().unwrap()),
         ];
-        let network = Network::open(&nodes.into(), 3).await.unwrap();
+        let network = Network::open(Ipv4Addr::LOCALHOST, &nodes.into(), 3)
+            .await
+            .unwrap();
         Self { network, one, two }
     }
 
@@ -176,7 +178,9 @@ async fn split_groups_reach_only_their_own_members() {
         .iter()
         .map(|(node, socket)| (*node, socket.local_addr().unwrap()))
         .collect();
-    let network = Network::open(&addresses, 1).await.unwrap();
+    let network = Network::open(Ipv4Addr::LOCALHOST, &addresses, 1)
+        .await
+        .unwrap();
     network.split(&[&[1, 2]]);
     let cuts = network.cuts();
     assert!(!cuts.contains(&(1, 2)) && !cuts.contains(&(3, 5)));

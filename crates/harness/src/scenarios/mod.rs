@@ -142,7 +142,7 @@ impl Scenario {
     ];
 
     /// The faults of [`Self::Failovers`], in their order.
-    const FAILOVERS: [Self; 10] = [
+    const FAILOVERS: [Self; 11] = [
         Self::Drain,
         Self::LeaderKill,
         Self::Regions,
@@ -153,6 +153,7 @@ impl Scenario {
         Self::StoreCut,
         Self::MajorityKill,
         Self::Layout,
+        Self::PowerCut,
     ];
 
     /// Scenarios that break the network between coordinators.

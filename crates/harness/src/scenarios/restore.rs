@@ -14,7 +14,11 @@ use crate::waiting::repeat;
 const LINES: [&str; 2] = ["the lost execution", "the new one"];
 
 pub(super) async fn restore(stage: &mut Stage) -> Result<()> {
-    let gates = format!("{}/round-{}", stage.cluster.folder().display(), stage.round);
+    let gates = format!(
+        "{}.round-{}",
+        stage.cluster.directory().traces.display(),
+        stage.round
+    );
     let path = |end: &str| format!("{gates}.{end}");
     let limit = Duration::from_millis(stage.settings.end_ms);
     let save = async |epoch: u32| {

@@ -25,7 +25,8 @@ const DURING: &str = "during a save";
 /// The process of one task of a training.
 pub(super) struct Task {
     run: String,
-    pid: i32,
+    /// `None`: it has ended already.
+    pid: Option<i32>,
     /// `$MESON_SAVE`.
     request: PathBuf,
 }
@@ -111,7 +112,7 @@ pub(super) async fn progressing(
                 .context("a training has not reported its process")?;
             return Ok(Some(Task {
                 run: run.to_owned(),
-                pid: pid.parse()?,
+                pid: stage.cluster.process_of(request.as_ref(), pid.parse()?),
                 request: request.into(),
             }));
         }
@@ -143,7 +144,9 @@ async fn aim(stage: &mut Stage, task: &Task, kind: FaultKind, nodes: &[u64], vic
 pub(super) async fn kill_steps(stage: &mut Stage, tasks: &[Task]) {
     for task in tasks {
         aim(stage, task, FaultKind::Step, &[], "a step").await;
-        stage.cluster.kill_process(task.pid);
+        if let Some(pid) = task.pid {
+            stage.cluster.kill_process(pid);
+        }
     }
     stage.healed("no more steps are killed");
 }
@@ -151,7 +154,7 @@ pub(super) async fn kill_steps(stage: &mut Stage, tasks: &[Task]) {
 async fn kill_executors(stage: &mut Stage, tasks: &[Task]) {
     let found = tasks
         .iter()
-        .filter_map(|task| Some((stage.cluster.executor_of(task.pid)?, task)));
+        .filter_map(|task| Some((stage.cluster.executor_of(task.pid?)?, task)));
     let mut found: Vec<_> = found.collect();
     // The trainings may share an executor.
     found.dedup_by_key(|(executor, _)| *executor);

@@ -97,6 +97,9 @@ pub struct Settings {
     /// Whether the harness sees the files that steps open, while it aims faults. Set by scenarios.
     #[serde(skip)]
     pub watches_files: bool,
+    /// Whether each server gets a machine of its own, if the harness runs as root. Pods and a user's steps need the host.
+    #[serde(skip)]
+    pub apart: bool,
     #[serde(skip)]
     pub own: OwnWorkflows,
     #[serde(skip)]
@@ -308,6 +311,7 @@ impl Default for Settings {
             slow_disks: false,
             zones: Vec::new(),
             watches_files: false,
+            apart: false,
             own: OwnWorkflows::default(),
             servers: None,
         }
