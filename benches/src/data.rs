@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use meson_launcher::run;
-use meson_tests::pool::Pool;
+use meson_tests::pool::{self, Pool};
 use meson_tests::s3::S3;
 use meson_tests::{Dev, find_step, processes_of};
 use serde_json::Value;
@@ -154,7 +154,10 @@ struct Site {
 impl Site {
     fn start() -> anyhow::Result<Self> {
         let server = S3::start().context("SeaweedFS is missing; use `cargo xtask bench`")?;
-        let mut pool = Pool::start(1, "");
+        let mut pool = Pool::start_with(pool::Plan {
+            on_host: true,
+            ..pool::Plan::ONE_AGENT
+        });
         pool.restart_coordinator_with_store(&server.https_store());
         let site = Self { pool, server };
         // Starts the executor, and lets the store create its volumes.

@@ -1,6 +1,6 @@
-//! Azurite, Microsoft's emulator of Azure Storage, on a free port of the loopback address.
+//! Azurite, Microsoft's emulator of Azure Storage, on a free port.
 
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
 
 use meson_launcher::{Process, run};
@@ -15,13 +15,13 @@ const KEY: &str = "dGVzdGtleQ==";
 /// A server that is killed when this value is dropped. It has the empty container `meson`.
 pub struct Azurite {
     process: Process,
-    port: u16,
+    address: SocketAddr,
     _folder: tempfile::TempDir,
 }
 
 impl Azurite {
-    /// Starts a server and waits until it accepts requests. Returns `None` if Azurite is not installed.
-    pub fn start() -> Option<Self> {
+    /// Starts a server at `host`, and waits until it accepts requests. Returns `None` if Azurite is not installed.
+    pub fn start(host: Ipv4Addr) -> Option<Self> {
         let packages = root().join("tests/azurite");
         let program = packages.join("node_modules/azurite/dist/src/blob/main.js");
         if !available("Azurite", program.is_file()) {
@@ -30,7 +30,12 @@ impl Azurite {
         let (folder, port) = (tempfile::tempdir().expect("a folder"), free_port());
         let mut node = Command::new("node");
         node.arg(program)
-            .args(["--blobHost", "127.0.0.1", "--blobPort", &port.to_string()])
+            .args([
+                "--blobHost",
+                &host.to_string(),
+                "--blobPort",
+                &port.to_string(),
+            ])
             .args(["--silent", "--disableTelemetry", "--skipApiVersionCheck"])
             .env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{KEY}"))
             .current_dir(&folder);
@@ -38,12 +43,12 @@ impl Azurite {
             Process::spawn(&mut node, &folder.path().join("log")).expect("node is installed");
         let mut server = Self {
             process,
-            port,
+            address: (host, port).into(),
             _folder: folder,
         };
         wait_for("Azurite accepts requests", DEADLINE, || {
             server.process.check().expect("Azurite runs");
-            TcpStream::connect(("127.0.0.1", port)).ok()
+            TcpStream::connect(server.address).ok()
         });
         let mut create = Command::new("node");
         create.arg(packages.join("create.js"));
@@ -52,7 +57,7 @@ impl Azurite {
     }
 
     fn endpoint(&self) -> String {
-        format!("http://127.0.0.1:{}/{ACCOUNT}", self.port)
+        format!("http://{}/{ACCOUNT}", self.address)
     }
 
     /// Returns the table `[store]` of a coordinator.

@@ -1,18 +1,20 @@
-//! A Mesos pool of real processes: one or two masters, agents, and a coordinator. A test can kill, freeze and
-//! restart each of them.
+//! A Mesos pool of real processes: one or two masters, agents, and a coordinator. Each has its own machine, and the
+//! test runs on the host. It can kill, freeze and restart each of them.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use meson_launcher::http::{Answer, fetch};
+use meson_launcher::machines::Placement;
 use meson_launcher::{Group, config, run};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::zookeeper::ZooKeeper;
-use crate::{binaries, free_port, kill_all, processes_of, programs, wait_for};
+use crate::{binaries, free_port, processes_of, programs, wait_for};
 
 const READY: Duration = crate::DEADLINE;
 
@@ -34,71 +36,111 @@ pub enum Masters {
 /// Masters, agents and a coordinator in a folder of their own.
 pub struct Pool {
     running: Group,
-    folder: tempfile::TempDir,
     zookeeper: Option<ZooKeeper>,
-    masters: Vec<u16>,
-    http: u16,
+    folder: tempfile::TempDir,
+    masters: Vec<SocketAddr>,
+    http: SocketAddr,
+    /// The agents that have a machine.
+    agents: usize,
     /// The coordinator uses HTTPS.
     secure: bool,
 }
 
-fn executor() -> PathBuf {
-    binaries().join("meson-executor")
+/// What a pool has.
+#[derive(Clone, Copy)]
+pub struct Plan<'a> {
+    pub masters: Masters,
+    pub agents: usize,
+    /// Further keys of the coordinator's `[[pool]]`.
+    pub settings: &'a str,
+    /// The coordinator requires tokens, and uses HTTPS with a certificate of its own authority.
+    pub secure: bool,
+    /// The folder with the executor. `None`: that of the other programs.
+    pub executor: Option<&'a Path>,
+    /// All servers run on the host, for tools and peers that need its loopback address or its files.
+    pub on_host: bool,
+}
+
+impl Plan<'_> {
+    pub const ONE_AGENT: Self = Self {
+        masters: Masters::One,
+        agents: 1,
+        settings: "",
+        secure: false,
+        executor: None,
+        on_host: false,
+    };
 }
 
 impl Pool {
-    /// Starts a master, this number of agents and a coordinator. Returns when they are connected. `settings`
-    /// is added to the coordinator's `[[pool]]`.
+    /// Starts a master, this number of agents and a coordinator. `settings` is added to the coordinator's `[[pool]]`.
     pub fn start(agents: usize, settings: &str) -> Self {
-        Self::start_with(Masters::One, agents, settings)
+        Self::start_with(Plan {
+            agents,
+            settings,
+            ..Plan::ONE_AGENT
+        })
     }
 
-    /// Does the same with this kind of masters.
-    pub fn start_with(masters: Masters, agents: usize, settings: &str) -> Self {
-        Self::start_as(masters, agents, settings, false, &executor())
-    }
-
-    /// Starts one master and a coordinator that requires tokens and uses HTTPS with a certificate of its own
-    /// authority.
+    /// Starts a [secure](Plan::secure) pool. Without agents, it is only a coordinator for a browser, and runs on the host.
     pub fn start_secure(agents: usize) -> Self {
-        Self::start_as(Masters::One, agents, "", true, &executor())
+        Self::start_with(Plan {
+            agents,
+            secure: true,
+            on_host: agents == 0,
+            ..Plan::ONE_AGENT
+        })
     }
 
-    /// Does the same as [`Self::start`] with this copy of the executor.
-    pub fn start_with_executor(executor: &Path, agents: usize, settings: &str) -> Self {
-        Self::start_as(Masters::One, agents, settings, false, executor)
-    }
-
-    fn start_as(
-        masters: Masters,
-        agents: usize,
-        settings: &str,
-        secure: bool,
-        executor: &Path,
-    ) -> Self {
+    /// Returns when the coordinator is connected to the master.
+    pub fn start_with(plan: Plan<'_>) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let elected = masters == Masters::Elected;
+        let (path, secure) = (folder.path(), plan.secure);
+        let executors = plan.executor.map_or_else(binaries, Path::to_owned);
+        let placement = match plan.on_host {
+            true => Ok(Placement::default()),
+            false => Placement::apart(&path.join("network"), &[binaries(), executors.clone()]),
+        };
+        let mut running = Group::placed(path, placement.expect("a network"));
+        let (elected, host) = (
+            plan.masters == Masters::Elected,
+            running.placement.host_address(),
+        );
+        let mut add = |name: &str| {
+            SocketAddr::from((running.add(name, &[]).expect("a machine"), free_port()))
+        };
+        let count = 1 + usize::from(elected);
         let mut pool = Self {
-            running: Group::new(folder.path()),
-            zookeeper: elected.then(|| ZooKeeper::start(folder.path())),
+            masters: (0..count).map(|it| add(&master_name(it, count))).collect(),
+            http: add("coordinator"),
+            zookeeper: elected.then(|| ZooKeeper::start_at(host, path)),
+            running,
             folder,
-            masters: (0..=usize::from(elected)).map(|_| free_port()).collect(),
-            http: free_port(),
+            agents: 0,
             secure,
         };
-        let options = r#", memory = "measure", cache = """#;
-        let listen = format!("127.0.0.1:{}", pool.http);
-        let mut config = config::node("pool", "coordinator") + "id = 1\n";
-        config += &format!("[http]\nlisten = {listen:?}\ntls = {secure}\ntokens = {secure}\n");
-        config += &config::store(&pool.path().join("store"));
-        config += &config::pool(pool.leading_master(), executor, options).expect("a user");
-        config += &format!("{SETTINGS}{settings}\n");
-        std::fs::create_dir_all(pool.path().join("store")).expect("a folder");
-        std::fs::write(pool.path().join("node.toml"), config).expect("a file");
-        for master in 0..pool.masters.len() {
+        let (options, executor) = (
+            r#", memory = "measure", cache = """#,
+            executors.join("meson-executor"),
+        );
+        let mut config = config::node("pool", "data") + "id = 1\n";
+        config += &format!("[http]\nlisten = \"{}\"\n", pool.http);
+        config += if secure {
+            "tls = true\ntokens = true\n"
+        } else {
+            config::OPEN_ACCESS
+        };
+        config += &config::store(&pool.of_coordinator("store"));
+        config += &config::pool(pool.leading_master(), &executor, options).expect("a user");
+        config += &format!("{SETTINGS}{}\n", plan.settings);
+        for folder in [pool.of_coordinator("store"), pool.shared("")] {
+            std::fs::create_dir_all(folder).expect("a folder");
+        }
+        std::fs::write(pool.of_coordinator("node.toml"), config).expect("a file");
+        for master in 0..count {
             pool.start_master_at(master);
         }
-        for agent in 1..=agents {
+        for agent in 1..=plan.agents {
             pool.start_agent(agent);
         }
         pool.start_coordinator();
@@ -108,7 +150,22 @@ impl Pool {
         pool
     }
 
-    /// Returns the folder with all data.
+    /// Returns a path that only the coordinator and the test see. Relative paths of the configuration begin there.
+    pub fn of_coordinator(&self, name: &str) -> PathBuf {
+        self.path().join("coordinator").join(name)
+    }
+
+    /// Returns a path that the agents share with the test.
+    pub fn shared(&self, name: &str) -> PathBuf {
+        self.path().join("shared").join(name)
+    }
+
+    /// Returns the address at which the servers reach the test.
+    pub fn host(&self) -> Ipv4Addr {
+        self.running.placement.host_address()
+    }
+
+    /// Returns the folder with the data of all machines.
     pub fn path(&self) -> &Path {
         self.folder.path()
     }
@@ -122,15 +179,7 @@ impl Pool {
     fn leading_master(&self) -> String {
         match &self.zookeeper {
             Some(zookeeper) => zookeeper.url(),
-            None => format!("http://127.0.0.1:{}", self.masters[0]),
-        }
-    }
-
-    /// Returns the process name of a master: `master` if there is one, otherwise `master-1` or `master-2`.
-    fn master_name(&self, master: usize) -> String {
-        match self.masters.len() {
-            1 => "master".to_owned(),
-            _ => format!("master-{}", master + 1),
+            None => self.master_url(),
         }
     }
 
@@ -140,7 +189,7 @@ impl Pool {
     }
 
     fn start_master_at(&mut self, master: usize) {
-        let name = self.master_name(master);
+        let name = master_name(master, self.masters.len());
         let mut command = programs().master(self.masters[master], &self.path().join(&name));
         command.args(["--agent_ping_timeout=4secs", "--max_agent_ping_timeouts=5"]);
         command.arg("--agent_reregister_timeout=60secs");
@@ -153,11 +202,11 @@ impl Pool {
 
     /// Returns the name of the leading master, if there is one.
     pub fn leader(&self) -> Option<String> {
-        let led = self.masters.iter().position(|port| {
-            let state = http(*port, "GET", "/state", "").and_then(|it| it.json::<Value>());
+        let led = self.masters.iter().position(|address| {
+            let state = http(*address, "GET", "/state", "").and_then(|it| it.json::<Value>());
             state.is_some_and(|state| state["slaves"].is_array())
         })?;
-        Some(self.master_name(led))
+        Some(master_name(led, self.masters.len()))
     }
 
     /// Starts an agent. It reads its checkpoints if it has some.
@@ -165,6 +214,14 @@ impl Pool {
         let resources = format!("cpus:{AGENT_CPUS};mem:100000;disk:100000");
         let mut command = programs().agent(&self.leading_master(), &resources, &self.agent(agent));
         let name = format!("agent-{agent}");
+        if agent > self.agents {
+            let folders = [self.agent(agent), self.shared("")];
+            self.running
+                .placement
+                .add(&name, &folders)
+                .expect("a machine");
+            self.agents = agent;
+        }
         // On a loaded machine, an executor may need long to reconnect.
         command.args(["--hostname", &name, "--executor_reregistration_timeout=90"]);
         self.spawn(&name, &mut command);
@@ -177,7 +234,7 @@ impl Pool {
     /// Restarts the coordinator with other settings of its pool.
     pub fn restart_coordinator_with(&mut self, settings: &str) {
         self.kill("coordinator");
-        let file = self.path().join("node.toml");
+        let file = self.of_coordinator("node.toml");
         let config = std::fs::read_to_string(&file).expect("its configuration");
         let (same, _) = config.split_once(SETTINGS).expect("a mark before them");
         std::fs::write(file, format!("{same}{SETTINGS}{settings}\n")).expect("a file");
@@ -186,7 +243,10 @@ impl Pool {
 
     /// Restarts the coordinator with these keys in its table `[store]`.
     pub fn restart_coordinator_with_store(&mut self, store: &str) {
-        let folder = format!("url = \"file://{}/store\"", self.path().display());
+        let folder = format!(
+            "url = \"file://{}\"",
+            self.of_coordinator("store").display()
+        );
         self.restart_coordinator_replacing(&folder, store);
     }
 
@@ -200,7 +260,7 @@ impl Pool {
 
     fn restart_coordinator_replacing(&mut self, old: &str, new: &str) {
         self.kill("coordinator");
-        let file = self.path().join("node.toml");
+        let file = self.of_coordinator("node.toml");
         let config = std::fs::read_to_string(&file).expect("its configuration");
         std::fs::write(file, config.replace(old, new)).expect("a file");
         self.start_coordinator();
@@ -211,7 +271,7 @@ impl Pool {
 
     /// Starts the coordinator with its existing data.
     pub fn start_coordinator(&mut self) {
-        let mut command = programs().mesond("start", self.path().join("node.toml"));
+        let mut command = programs().mesond("start", self.of_coordinator("node.toml"));
         self.spawn("coordinator", command.env("RUST_LOG", "info"));
     }
 
@@ -227,10 +287,12 @@ impl Pool {
         process.expect("an agent").signal(signal).expect("it runs");
     }
 
-    /// Sends SIGKILL to an agent and to everything that runs on it, as if the machine had failed.
+    /// Cuts the power of an agent.
     pub fn burn(&mut self, agent: usize) {
-        self.kill(&format!("agent-{agent}"));
-        kill_all(&self.agent(agent));
+        let cut = self
+            .running
+            .cut_power(&format!("agent-{agent}"), &self.agent(agent));
+        cut.expect("our own machine");
     }
 
     /// Returns the processes of executors and steps on all agents.
@@ -241,23 +303,23 @@ impl Pool {
     /// Returns the coordinator's address.
     pub fn url(&self) -> String {
         let scheme = if self.secure { "https" } else { "http" };
-        format!("{scheme}://127.0.0.1:{}", self.http)
+        format!("{scheme}://{}", self.http)
     }
 
     /// Returns the address of the first master.
     pub fn master_url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.masters[0])
+        format!("http://{}", self.masters[0])
     }
 
     /// Returns the path of the authority's certificate.
     pub fn authority(&self) -> PathBuf {
-        self.path().join("coordinator/certificates/ca.pem")
+        self.of_coordinator("data/certificates/ca.pem")
     }
 
     /// Returns an admin token, derived from the cluster's secret.
     pub fn admin_token(&self) -> String {
         // The secret is missing until the coordinator has started.
-        let token = programs().admin_token(&self.path().join("coordinator/secret"));
+        let token = programs().admin_token(&self.of_coordinator("data/secret"));
         token.unwrap_or_default()
     }
 
@@ -323,15 +385,17 @@ impl Pool {
     }
 }
 
-/// Returns a successful response.
-fn http(port: u16, method: &str, path: &str, body: &str) -> Option<Answer> {
-    let url = format!("http://127.0.0.1:{port}{path}");
-    let answer = fetch(method, &url, body, READY).ok();
-    answer.filter(|it| (200..300).contains(&it.status))
+/// Returns the process name of a master: `master` if there is one, otherwise `master-1` or `master-2`.
+fn master_name(master: usize, count: usize) -> String {
+    match count {
+        1 => "master".to_owned(),
+        _ => format!("master-{}", master + 1),
+    }
 }
 
-impl Drop for Pool {
-    fn drop(&mut self) {
-        kill_all(&self.path().join("agents"));
-    }
+/// Returns a successful response.
+fn http(address: SocketAddr, method: &str, path: &str, body: &str) -> Option<Answer> {
+    let url = format!("http://{address}{path}");
+    let answer = fetch(method, &url, body, READY).ok();
+    answer.filter(|it| (200..300).contains(&it.status))
 }

@@ -1,7 +1,7 @@
 //! A real ZooKeeper from Debian's package, on a free port and with a folder of its own.
 
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -22,16 +22,21 @@ pub fn available() -> bool {
 /// A server that is killed when this value is dropped.
 pub struct ZooKeeper {
     folder: PathBuf,
-    port: u16,
+    address: SocketAddr,
     process: Option<Process>,
 }
 
 impl ZooKeeper {
     /// Starts a server and waits until it accepts sessions.
     pub fn start(folder: &Path) -> Self {
+        Self::start_at(Ipv4Addr::LOCALHOST, folder)
+    }
+
+    /// Does the same at an address that other machines reach.
+    pub fn start_at(host: Ipv4Addr, folder: &Path) -> Self {
         let mut server = Self {
             folder: folder.join("zookeeper"),
-            port: free_port(),
+            address: (host, free_port()).into(),
             process: None,
         };
         std::fs::create_dir_all(&server.folder).expect("a folder");
@@ -44,9 +49,10 @@ impl ZooKeeper {
     pub fn restart(&mut self) -> bool {
         let config = format!(
             "tickTime=200\nmaxSessionTimeout=60000\ndataDir={}\nclientPort={}\n\
-             clientPortAddress=127.0.0.1\nadmin.enableServer=false\n",
+             clientPortAddress={}\nadmin.enableServer=false\n",
             self.folder.join("data").display(),
-            self.port
+            self.address.port(),
+            self.address.ip()
         );
         let file = self.folder.join("zoo.cfg");
         std::fs::write(&file, config).expect("a file");
@@ -56,12 +62,12 @@ impl ZooKeeper {
             .arg(file);
         let process = Process::spawn(&mut java, &self.folder.join("log")).expect("java runs");
         let process = self.process.insert(process);
-        let port = self.port;
+        let address = self.address;
         wait_for("ZooKeeper's port, or its end", SOON, || {
             if process.has_ended() {
                 return Some(false);
             }
-            serves(port).then_some(true)
+            serves(address).then_some(true)
         })
     }
 
@@ -72,14 +78,14 @@ impl ZooKeeper {
 
     /// Returns the address where masters elect their leader.
     pub fn url(&self) -> String {
-        format!("zk://127.0.0.1:{}/test/mesos", self.port)
+        format!("zk://{}/test/mesos", self.address)
     }
 }
 
 /// Returns whether the server answers a request for its version. It does so once it accepts sessions.
-fn serves(port: u16) -> bool {
+fn serves(address: SocketAddr) -> bool {
     let ask = || {
-        let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+        let mut stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(Duration::from_millis(500)))?;
         stream.write_all(b"srvr")?;
         let mut answer = String::new();

@@ -268,8 +268,9 @@ fn full_disk_of_the_cache_fails_no_step() {
     if !as_root() {
         return;
     }
-    let mut pool = Pool::start(1, "");
-    let cache = SmallDisk::at(pool.path().join("cache"), "5m");
+    let mut pool = Pool::start(0, "");
+    let cache = SmallDisk::at(pool.shared("cache"), "5m");
+    pool.start_agent(1);
     pool.restart_coordinator_with_cache(&cache.0, "1g");
     let flow = r#"
 make = command(run = "head -c 9000000 /dev/urandom > $MESON_ARTIFACT_BIG", produces = artifact("big", id = "1"))

@@ -43,7 +43,7 @@ fn settled(pool: &Pool, run: &str, state: &str, many: impl Fn(usize) -> bool) {
 #[test]
 fn five_hundred_tasks_survive_failure_of_each_component() {
     let mut pool = Pool::start(AGENTS, SETTINGS);
-    let (starts, gate) = (pool.path().join("starts"), pool.path().join("gate"));
+    let (starts, gate) = (pool.shared("starts"), pool.shared("gate"));
     let made = std::process::Command::new("mkfifo").arg(&gate).status();
     assert!(made.expect("mkfifo runs").success());
     // Each task writes a line when it starts, and waits until the gate file exists. Iteration 7 fails at its

@@ -137,8 +137,8 @@ workflow(name = "gang", flow = wait | train)
 /// Starts a gang of three tasks on different agents. Each writes a line when it starts and ends when the gate
 /// file exists. The first task has a gate of its own and ends earlier.
 fn patient(pool: &Pool) -> (String, PathBuf, PathBuf, PathBuf) {
-    let file = pool.path().join("starts");
-    let (first, gate) = (pool.path().join("first"), pool.path().join("gate"));
+    let file = pool.shared("starts");
+    let (first, gate) = (pool.shared("first"), pool.shared("gate"));
     let script = format!(
         r#"
 train = command(

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use meson_tests::needs::as_root;
-use meson_tests::pool::Pool;
+use meson_tests::pool::{Plan, Pool};
 use meson_tests::{DEADLINE, binaries, find_step, wait_for};
 
 use crate::support::submit;
@@ -26,13 +26,14 @@ fn steps_cannot_touch_steps_of_other_owners() {
     }
     let [ada, bob] = USERS;
     let users = format!("users = {{ ada = {ada:?}, bob = {bob:?} }}");
-    let pool = Pool::start_with_executor(&executor, 1, &users);
-    let shared = pool.path().join("shared");
-    std::fs::create_dir(&shared).expect("a folder");
-    for (folder, mode) in [(pool.path(), 0o711), (&shared, 0o1777)] {
-        let mode = std::fs::Permissions::from_mode(mode);
-        std::fs::set_permissions(folder, mode).expect("our own folder");
-    }
+    let pool = Pool::start_with(Plan {
+        settings: &users,
+        executor: Some(programs.path()),
+        ..Plan::ONE_AGENT
+    });
+    let shared = pool.shared("");
+    let mode = std::fs::Permissions::from_mode(0o1777);
+    std::fs::set_permissions(&shared, mode).expect("our own folder");
     let script = r#"
 victim = command(
     run = "id -un; echo secret > mine; pwd > SHARED/place; echo $$ > SHARED/pid; until test -e SHARED/done; do sleep 0.1; done; cat mine",

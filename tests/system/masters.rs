@@ -1,7 +1,7 @@
 //! Masters that ZooKeeper elects. If the leading one fails, agents and framework move to the next one, and
 //! running tasks continue.
 
-use meson_tests::pool::{Masters, Pool};
+use meson_tests::pool::{Masters, Plan, Pool};
 use meson_tests::{DEADLINE, find_step, wait_for, zookeeper};
 
 use crate::support::{ended, running_step, submit};
@@ -15,7 +15,7 @@ fn pool_without_session_shows_the_reason() {
         let text = view["remarks"].to_string();
         (view["connected"] == false && text.contains("refused")).then_some(text)
     });
-    assert!(text.contains("http://127.0.0.1:"), "{text}");
+    assert!(text.contains(&pool.master_url()), "{text}");
     pool.start_master();
     wait_for("a session without remarks", DEADLINE, || {
         let view = pool.view()?;
@@ -28,7 +28,7 @@ fn hold(pool: &Pool) -> String {
     let text = format!(
         "hold = command(run = \"while [ ! -e {} ]; do sleep 0.1; done\")\n\
          workflow(name = \"hold\", flow = start >> hold >> end)\n",
-        pool.path().join("gate").display()
+        pool.shared("gate").display()
     );
     submit(pool, &text, &[])
 }
@@ -36,7 +36,7 @@ fn hold(pool: &Pool) -> String {
 #[test]
 fn pool_with_another_principal_needs_a_reset() {
     let mut pool = Pool::start(1, "");
-    std::fs::write(pool.path().join("secret"), "secret").expect("a file");
+    std::fs::write(pool.of_coordinator("secret"), "secret").expect("a file");
     let credential = "credential = { principal = \"meson\", secret_file = \"secret\" }";
     let framework = pool.view().expect("a broker")["framework"].clone();
     let run = hold(&pool);
@@ -68,7 +68,7 @@ fn pool_with_another_principal_needs_a_reset() {
     pool.mesonctl(&["pool", "reset", "default", "--yes"])
         .unwrap();
     assert_ne!(connected(&pool), framework);
-    std::fs::write(pool.path().join("gate"), "").expect("a file");
+    std::fs::write(pool.shared("gate"), "").expect("a file");
     let ended = ended(&pool, &run);
     let hold = &ended["steps"][0];
     assert_eq!(
@@ -83,8 +83,12 @@ fn run_continues_when_the_leading_master_fails() {
     if !zookeeper::available() {
         return;
     }
-    let mut pool = Pool::start_with(Masters::Elected, 2, "");
-    let gate = pool.path().join("gate");
+    let mut pool = Pool::start_with(Plan {
+        masters: Masters::Elected,
+        agents: 2,
+        ..Plan::ONE_AGENT
+    });
+    let gate = pool.shared("gate");
     let text = format!(
         "hold = command(run = \"while [ ! -e {} ]; do sleep 0.1; done\")\n\
          after = command(run = \"true\")\n\

@@ -86,7 +86,7 @@ fn set(pool: &Pool) {
 fn only_the_step_sees_the_value_of_its_secret() {
     let pool = Pool::start(1, "");
     set(&pool);
-    let mark = pool.path().join("continue");
+    let mark = pool.shared("continue");
     let workflow = WORKFLOW.replace("CONTINUE", &mark.display().to_string());
     let file = pool.path().join("login.star");
     std::fs::write(&file, &workflow).expect("a file");

@@ -28,7 +28,7 @@ impl Cluster {
             company: free_port(),
             ci: free_port(),
         };
-        std::fs::write(cluster.pool.path().join("client-secret"), CLIENT_SECRET).unwrap();
+        std::fs::write(cluster.pool.of_coordinator("client-secret"), CLIENT_SECRET).unwrap();
         cluster.restart();
         cluster
     }
@@ -126,7 +126,7 @@ impl Cluster {
     }
 
     fn audit(&self) -> Vec<Value> {
-        let log = std::fs::read_to_string(self.pool.path().join("coordinator/audit.log")).unwrap();
+        let log = std::fs::read_to_string(self.pool.of_coordinator("data/audit.log")).unwrap();
         log.lines()
             .map(|line| serde_json::from_str(line).unwrap())
             .collect()

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use meson_artifacts::Digest;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::TaskId;
+use meson_launcher::left;
 use meson_protocol::token::ClusterSecret;
 use meson_tests::azurite::Azurite;
 use meson_tests::pool::Pool;
@@ -100,20 +101,23 @@ workflow(name = "store", flow = start >> (secret | model) >> use >> end)
 
 #[test]
 fn with_https_everywhere_no_artifact_passes_the_coordinator() {
-    let Some(server) = S3::start() else { return };
-    passes_no_coordinator(&server.https_store());
+    let pool = Pool::start_secure(1);
+    let Some(server) = S3::start_at(pool.host(), &pool.of_coordinator("")) else {
+        return;
+    };
+    passes_no_coordinator(pool, &server.https_store());
 }
 
 #[test]
 fn with_azure_no_artifact_passes_the_coordinator() {
-    let Some(server) = Azurite::start() else {
+    let pool = Pool::start_secure(1);
+    let Some(server) = Azurite::start(pool.host()) else {
         return;
     };
-    passes_no_coordinator(&server.store());
+    passes_no_coordinator(pool, &server.store());
 }
 
-fn passes_no_coordinator(store: &str) {
-    let mut pool = Pool::start_secure(1);
+fn passes_no_coordinator(mut pool: Pool, store: &str) {
     pool.restart_coordinator_with_store(store);
     let flow = r#"
 make = command(run = "echo made; mkdir $MESON_ARTIFACT_BIG; head -c 20000000 /dev/urandom > $MESON_ARTIFACT_BIG/file", produces = artifact("big", id = "1"))
@@ -139,8 +143,10 @@ workflow(name = "direct", flow = make >> read)"#;
 
 #[test]
 fn run_ends_during_an_outage_of_the_store_and_its_log_follows() {
-    let Some(server) = S3::start() else { return };
     let mut pool = Pool::start(1, "");
+    let Some(server) = S3::start_at(pool.host(), &pool.of_coordinator("")) else {
+        return;
+    };
     pool.restart_coordinator_with_store(&server.https_store());
     server.freeze(true);
     let flow = r#"workflow(name = "talk", flow = command(run = "seq 1 100000", name = "talk"))"#;
@@ -233,7 +239,7 @@ fn wait_for_note(pool: &Pool, run: &str, note: &str) {
 #[test]
 fn log_of_a_lost_executor_says_that_its_end_may_be_missing() {
     let pool = Pool::start(1, "");
-    let pid_file = pool.path().join("executor.pid");
+    let pid_file = pool.shared("executor.pid");
     let flow = format!(
         r#"workflow(name = "lost", flow = command(run = "echo $PPID > {}; echo up; sleep 999", name = "talk"))"#,
         pid_file.display()
@@ -248,7 +254,11 @@ fn log_of_a_lost_executor_says_that_its_end_may_be_missing() {
     });
     // Not its guard: without that, the executor would stop in order, and complete the log.
     let pid = std::fs::read_to_string(pid_file).expect("the step has written it");
-    meson_tests::kill_hard(Pid::from_raw(pid.trim().parse().expect("a pid")));
+    let executor = left::with_own_id(
+        &pool.path().join("agents"),
+        pid.trim().parse().expect("a pid"),
+    );
+    meson_tests::kill_hard(Pid::from_raw(executor.expect("it runs")));
     wait_for_note(&pool, &run, "may be missing");
 }
 
@@ -256,7 +266,7 @@ fn log_of_a_lost_executor_says_that_its_end_may_be_missing() {
 fn log_that_never_reaches_the_store_says_what_is_missing() {
     let mut pool = Pool::start(1, "");
     // A file in the place of the folder makes each write fail.
-    let logs = pool.path().join("store/logs");
+    let logs = pool.of_coordinator("store/logs");
     std::fs::write(&logs, "").expect("a file");
     let flow = r#"workflow(name = "late", flow = command(run = "echo 123456", name = "talk"))"#;
     let run = submit(&pool, flow, &["--wait"]);

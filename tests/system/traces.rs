@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use meson_tests::pool::Pool;
@@ -56,10 +56,10 @@ flow
 /// Spans by their ids.
 type Spans = Arc<Mutex<BTreeMap<Vec<u8>, Span>>>;
 
-/// Starts a receiver, which refuses the first request. Returns its port.
-fn receive(spans: Spans) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
+/// Starts a receiver, which refuses the first request. Returns its address.
+fn receive(host: Ipv4Addr, spans: Spans) -> SocketAddr {
+    let listener = TcpListener::bind((host, 0)).unwrap();
+    let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for (number, stream) in listener.incoming().enumerate() {
             let mut stream = stream.unwrap();
@@ -83,7 +83,7 @@ fn receive(spans: Spans) -> u16 {
             .unwrap();
         }
     });
-    port
+    address
 }
 
 /// Returns the body of an HTTP request.
@@ -140,10 +140,10 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn trace_is_complete_after_the_coordinator_failed() {
     let spans = Spans::default();
-    let port = receive(Arc::clone(&spans));
-    let endpoint = format!("[traces]\nendpoint = \"http://127.0.0.1:{port}\"");
-    let mut pool = Pool::start(1, &endpoint);
-    let gate = pool.path().join("gate");
+    let mut pool = Pool::start(1, "");
+    let address = receive(pool.host(), Arc::clone(&spans));
+    pool.restart_coordinator_with(&format!("[traces]\nendpoint = \"http://{address}\""));
+    let gate = pool.shared("gate");
     let flow = FLOW.replace("GATE", &gate.display().to_string());
     std::fs::write(pool.path().join("child.star"), CHILD).unwrap();
     let run = submit(&pool, &flow, &[]);

@@ -11,7 +11,7 @@ const CHAOS: &str = "env TMPDIR=$PWD/tmp bin/mesonctl chaos";
 
 /// Returns a folder with the programs and a configuration. No coordinator runs.
 pub(super) fn installed(file: &str) -> Site {
-    let site = Site::prepare(file);
+    let site = Site::on_host(file);
     let programs = ["mesond", "mesonctl", "meson-executor"]
         .map(|it| format!("{:?}", binaries().join(it)))
         .join(" ");
@@ -44,7 +44,7 @@ fn copy_runs_own_workflows_and_contacts_no_real_address() {
     ] {
         assert!(report.contains(part), "{report}");
     }
-    assert!(real.accept().is_err() && !site.path().join("store").exists());
+    assert!(real.accept().is_err() && !site.stores().folder.join("store").exists());
 
     site.write(
         "w.star",
@@ -59,7 +59,7 @@ fn copy_runs_own_workflows_and_contacts_no_real_address() {
         "{error}"
     );
 
-    let once = format!("mkdir {}/once", site.path().display());
+    let once = format!("mkdir {}/once", site.laptop().folder.display());
     let flow = format!("a = command(run = '{once}')\nworkflow(name = 'w', flow = a)");
     site.write("w.star", &flow);
     site.refuses(&command.replace("model.py", "w.star"), "succeeds only once");
@@ -68,13 +68,13 @@ fn copy_runs_own_workflows_and_contacts_no_real_address() {
 #[test]
 fn interrupted_test_leaves_no_process() {
     let site = installed("one-node.toml");
-    let mut chaos = site.spawn(
+    let mut chaos = site.laptop().spawn(
         "chaos",
         &format!("{CHAOS} --config cluster.toml --scenario pause --rounds 100"),
     );
     site.until("cat chaos.log", "SIGSTOP for node");
     assert_eq!(chaos.end(Signal::SIGINT).unwrap().code(), Some(2));
-    let folder = format!("{}/tmp/", site.path().display());
+    let folder = format!("{}/tmp/", site.laptop().folder.display());
     meson_tests::wait_for("no process is left", meson_tests::DEADLINE, || {
         processes()
             .iter()
@@ -86,27 +86,29 @@ fn interrupted_test_leaves_no_process() {
 #[test]
 fn staging_cluster_gets_the_faults_of_its_operator() {
     let site = Site::start("three-nodes.toml");
+    // The operator can send signals to the processes of all machines.
+    let (operator, pid) = (site.host(), site.process(2).pid);
     let write = |limit: u32, begin: &str| {
         let fault = format!(
-            "name = 'frozen'\nnodes = [2]\nbegin = '{begin}'\nend = 'kill -CONT $(cat node-2.pid); echo >> ends'"
+            "name = 'frozen'\nnodes = [2]\nbegin = '{begin}'\nend = 'kill -CONT {pid}; echo >> ends'"
         );
-        site.write(
+        operator.write(
             "faults.toml",
             &format!("command_limit_s = {limit}\nrecovery_limit_s = 600\n[[fault]]\n{fault}"),
         );
     };
     let command = "env TMPDIR=$PWD mesonctl chaos --faults faults.toml --url $MESON_URL --yes";
-    write(600, "kill -STOP $(cat node-2.pid)");
-    site.refuses(
+    write(600, &format!("kill -STOP {pid}"));
+    operator.refuses(
         &command.replace("--url $MESON_URL", ""),
         "name each node of the staging cluster with --url",
     );
-    site.refuses(&command.replace("--yes", ""), "without confirmation");
-    site.refuses(
+    operator.refuses(&command.replace("--yes", ""), "without confirmation");
+    operator.refuses(
         &command.replace("$MESON_URL", &site.urls[&1]),
         "no URL leads to node 2",
     );
-    let report = site.run(command);
+    let report = operator.run(command);
     assert!(
         report.contains("kept    during a fault") && report.contains("kept    an acknowledged run"),
         "{report}"
@@ -117,12 +119,12 @@ fn staging_cluster_gets_the_faults_of_its_operator() {
         (5, "sleep 900", "did not end within 5 s"),
     ] {
         write(limit, begin);
-        assert!(!site.refuses(command, reason).contains("BROKEN"));
+        assert!(!operator.refuses(command, reason).contains("BROKEN"));
     }
     write(600, "echo begun > begun; sleep 900");
-    let mut chaos = site.spawn("chaos", command);
-    site.until("cat begun", "begun");
+    let mut chaos = operator.spawn("chaos", command);
+    operator.until("cat begun", "begun");
     assert_eq!(chaos.end(Signal::SIGINT).unwrap().code(), Some(2));
-    assert_eq!(site.read("ends").lines().count(), 4);
+    assert_eq!(operator.read("ends").lines().count(), 4);
     assert_eq!(site.json("workflows"), serde_json::json!([]));
 }

@@ -17,7 +17,7 @@ fn put(site: &Site, id: &str) {
 #[test]
 fn missing_copies_are_reported_and_made_up() {
     let mut site = Site::prepare("one-node.toml");
-    let folder = site.path().display().to_string();
+    let folder = site.stores().folder.display().to_string();
     // The region of a store needs a node or a pool.
     let pool = site.config[site.config.find("[[pool]]").unwrap()..].to_owned();
     let store = |region: &str| {
@@ -30,30 +30,33 @@ fn missing_copies_are_reported_and_made_up() {
     // The coordinator starts although the folder of its new store fails. A promotion does not wait for that store.
     site.config += "\n[failover]\nafter_ms = 5000\n";
     site.config += &store("us");
-    site.write("cluster.toml", &site.config);
-    site.write("store-us", "");
+    site.configure(&site.config);
+    site.stores().write("store-us", "");
     site.restart_node(1, SIGTERM);
-    site.refuses("mesond check --config cluster.toml", "store-us");
+    site.node(1)
+        .refuses("mesond check --config cluster.toml", "store-us");
     put(&site, "early");
     site.run("mesonctl alias set model@champion early");
     site.until_page(1, "/health", "lack a second copy");
     site.prints("mesonctl --json cluster status", "lack a second copy");
     site.run("curl -s $MESON_URL/metrics | grep '^meson_copies_missing [1-9]'");
 
-    site.run("rm store-us");
-    site.until(
+    site.stores().run("rm store-us");
+    site.stores().until(
         "grep -r weights-old store-us; grep -r weights-early store-us",
         "",
     );
     site.until(HEALTHY, "");
     put(&site, "listed");
-    site.until("grep -r weights-listed store-us", "");
+    site.stores().until("grep -r weights-listed store-us", "");
     put(&site, "best");
-    site.run("mesonctl alias set model@champion best; grep -r weights-best store-us");
+    site.run("mesonctl alias set model@champion best");
+    site.stores().run("grep -r weights-best store-us");
 
     // The return of a lost mount would hide a new file.
-    site.until("cat data/one-node/cluster.json", "\"store\"");
-    site.run("mv store away");
+    site.node(1)
+        .until("cat data/one-node/cluster.json", "\"store\"");
+    site.stores().run("mv store away");
     site.until_page(1, "/health", "it has lost its content");
     site.write(
         "late.star",
@@ -65,10 +68,11 @@ fn missing_copies_are_reported_and_made_up() {
         &format!("mesonctl explain {run}"),
         "has lost its file cluster.json",
     );
-    site.run("mkdir -p store; ! grep -r weights-late store");
-    site.run("cp -a away/. store");
+    site.stores()
+        .run("mkdir -p store; ! grep -r weights-late store");
+    site.stores().run("cp -a away/. store");
     site.until(&format!("mesonctl status {run}"), "succeeded");
-    site.until(
+    site.stores().until(
         "grep -r weights-late store/blobs; grep -r weights-late store-us",
         "",
     );
@@ -76,11 +80,12 @@ fn missing_copies_are_reported_and_made_up() {
     // The first store loses all files, and the second one loses one. Only the history of the alias names `early`.
     site.run("mesonctl artifacts delete model early");
     site.stop_node(1, SIGTERM);
-    site.run("rm -r store/blobs $(grep -rl weights-listed store-us)");
+    site.stores()
+        .run("rm -r store/blobs $(grep -rl weights-listed store-us)");
     site.config += &store("asia");
-    site.write("cluster.toml", &site.config);
+    site.configure(&site.config);
     site.start_all();
-    site.until(
+    site.stores().until(
         "for id in old early best; do grep -r weights-$id store-asia; done",
         "",
     );

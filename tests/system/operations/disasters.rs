@@ -17,7 +17,7 @@ pub(super) fn commands<const N: usize>(page: &str) -> [String; N] {
 }
 
 fn is_kept_out(site: &Site, node: u64) {
-    site.refuses(
+    site.node(node).refuses(
         &format!("timeout 60 mesond start --config cluster.toml --node {node}"),
         "has replaced node",
     );
@@ -39,19 +39,22 @@ fn one_survivor_continues_without_its_majority() {
     let [backup, recover, status] = commands("runbooks/majority-lost.md");
     let mut site = Site::start("three-nodes.toml");
     let run = replicated(&site, HELLO, 1);
-    site.refuses(&recover, "node 1 is running");
+    site.node(1).refuses(&recover, "node 1 is running");
     site.stop_node(1, SIGTERM);
-    site.refuses(&recover, "is running; take it out of --lost");
-    site.refuses(&recover.replace("2,3", "9"), "not one of the other members");
+    site.node(1)
+        .refuses(&recover, "is running; take it out of --lost");
+    site.node(1)
+        .refuses(&recover.replace("2,3", "9"), "not one of the other members");
     site.stop_node(3, SIGKILL);
-    site.refuses(&recover.replace("2,3", "3"), "each shard has a majority");
+    site.node(1)
+        .refuses(&recover.replace("2,3", "3"), "each shard has a majority");
     site.stop_node(2, SIGKILL);
     site.start_node(1);
     site.until_page(1, "/metrics", "meson_shards_without_leader 8");
 
     site.prints(&backup, "may lack their last commits");
     site.stop_node(1, SIGTERM);
-    site.prints(&recover, "steps may run again");
+    site.node(1).prints(&recover, "steps may run again");
     site.start_node(1);
     site.wait_ready(1);
     site.run(&status);
@@ -67,10 +70,11 @@ fn recovery_uses_the_most_complete_survivor() {
     let run = replicated(&site, HELLO, 2);
     site.kill_nodes(3..=5);
     let recover = |node| format!("mesond recover --config cluster.toml --node {node} --lost 3,4,5");
-    site.prints(&recover(1), "node 2 has the most complete replica");
+    site.node(1)
+        .prints(&recover(1), "node 2 has the most complete replica");
     site.start_node(1);
     site.stop_node(2, SIGKILL);
-    site.run(&recover(2));
+    site.node(2).run(&recover(2));
     site.start_node(2);
     site.wait_ready(1);
     assert_eq!(site.json(&format!("status {run}"))["state"], "succeeded");
@@ -103,14 +107,15 @@ fn region_is_given_up_for_good() {
         site.until(&format!("curl -sf {url}/readyz"), "");
     }
     site.prints("mesonctl limit list; mesonctl workflows", "shard 6");
-    site.until("cat node-*.log", "automation failed");
+    site.host().until("cat node-*.log", "automation failed");
     deploy("us");
     site.until("mesonctl runs --workflow w", "succeeded");
     site.run("mesonctl schedule pause w");
     site.prints(&backup, "[6, 7, 8, 9] had no leader");
 
     site.stop_node(7, SIGTERM);
-    site.prints(&recover, "shards 6, 7, 8, 9: continue on nodes 7");
+    site.node(7)
+        .prints(&recover, "shards 6, 7, 8, 9: continue on nodes 7");
     site.start_node(7);
     (3..=7).for_each(|node| site.wait_ready(node));
     site.run(&remove);
@@ -120,16 +125,9 @@ fn region_is_given_up_for_good() {
 }
 
 /// Returns another site with the secret and the store of this one.
-fn copy_of(site: &Site, node: u64) -> Site {
-    let mut copy = Site::prepare("one-node.toml");
-    copy.replace(
-        copy.path().to_owned().to_str().unwrap(),
-        site.path().to_str().unwrap(),
-    );
-    copy.run(&format!(
-        "mkdir -p data/one-node; cp {}/data/one-node/secret data/one-node",
-        site.path().display()
-    ));
+fn copy_of(site: &Site, name: &str, node: u64) -> Site {
+    let mut copy = site.beside(name, "one-node.toml");
+    site.copy(&site.node(1), "data/one-node/secret", &copy.node(1));
     copy.urls = [(node, copy.urls[&1].clone())].into();
     copy
 }
@@ -143,21 +141,18 @@ fn only_a_restore_takes_the_store_from_its_cluster() {
         .run(&format!("mesonctl run {HELLO} --pause-before greet"))
         .trim()
         .to_owned();
-    site.until("cat store/cluster.json", "example");
+    site.stores().until("cat store/cluster.json", "example");
     site.run("mesonctl backup backups/2026-12-17");
-    let (link, marker) = (
-        format!("ln -s {}/backups", site.path().display()),
-        site.read("store/cluster.json"),
-    );
+    let marker = site.stores().read("store/cluster.json");
 
-    let mut trial = copy_of(&site, 4);
+    let mut trial = copy_of(&site, "trial", 4);
     site.run("cp -r backups/2026-12-17 mixed; cp copy/shard-*.runs mixed");
-    let mixed = format!(
-        "mesond restore --config cluster.toml --node 4 --drill {}/mixed",
-        site.path().display()
-    );
-    trial.refuses(&mixed, "belongs to another backup");
-    trial.run(&format!("{link}; cp cluster.toml drill.toml; {drill}"));
+    site.copy(&site.laptop(), "backups mixed", &trial.node(4));
+    let mixed = "mesond restore --config cluster.toml --node 4 --drill mixed";
+    trial.node(4).refuses(mixed, "belongs to another backup");
+    trial
+        .node(4)
+        .run(&format!("cp cluster.toml drill.toml; {drill}"));
     trial.start_all();
     trial.prints(
         &format!("mesonctl logs {run}; mesonctl delete {run}; mesonctl resume {waiting}"),
@@ -165,15 +160,17 @@ fn only_a_restore_takes_the_store_from_its_cluster() {
     );
     trial.until(&format!("mesonctl explain {waiting}"), "is a drill");
     assert_eq!(trial.json("pool"), serde_json::json!([]));
-    assert_eq!(site.read("store/cluster.json"), marker);
+    assert_eq!(site.stores().read("store/cluster.json"), marker);
 
-    let mut restored = copy_of(&site, 4);
-    restored.refuses(
-        &format!("{link}; {restore}"),
-        "node 1 of the old cluster still answers",
-    );
+    let mut restored = copy_of(&site, "restored", 4);
+    site.copy(&site.laptop(), "backups", &restored.node(4));
+    restored
+        .node(4)
+        .refuses(&restore, "node 1 of the old cluster still answers");
     site.stop_node(1, SIGKILL);
-    restored.prints(&restore, "revoked tokens work again");
+    restored
+        .node(4)
+        .prints(&restore, "revoked tokens work again");
     restored.start_all();
     restored.prints(&format!("mesonctl logs {run}"), "hello");
     is_kept_out(&site, 1);
@@ -186,42 +183,52 @@ fn copied_configuration_deletes_nothing_in_the_store() {
     // With a key, the runs of both clusters have the same id, and so the same logs.
     let keyed = format!("{HELLO} --key same");
     let run = replicated(&site, &keyed, 1);
-    site.until("cat store/cluster.json", "example");
+    site.stores().until("cat store/cluster.json", "example");
     let check = "mesond check --config cluster.toml";
-    site.until(&format!("{check} || true"), "ok       store");
+    site.node(1)
+        .until(&format!("{check} || true"), "ok       store");
 
-    let mut staging = copy_of(&site, 1);
-    staging.refuses(check, "belongs to the existing cluster");
+    let mut staging = copy_of(&site, "staging", 1);
+    staging
+        .node(1)
+        .refuses(check, "belongs to the existing cluster");
     staging.start_all();
     staging.until_page(1, "/health", "nothing is deleted in the store");
     staging.prints("mesonctl cluster status", "node 1: nothing is deleted");
-    staging.refuses(check, "without its data; stop it, and mount or restore");
+    staging
+        .node(1)
+        .refuses(check, "without its data; stop it, and mount or restore");
     let delete = || staging.run(&format!("mesonctl delete {}", staging.succeeds(&keyed)));
     delete();
     staging.until_page(1, "/metrics", "meson_runs_deleted_total 1");
     site.prints(&format!("mesonctl logs {run}"), "hello");
 
-    staging.run("mesond take-store --config cluster.toml --node 1");
-    site.refuses(check, "belongs to a cluster that is also named");
+    staging
+        .node(1)
+        .run("mesond take-store --config cluster.toml --node 1");
+    site.node(1)
+        .refuses(check, "belongs to a cluster that is also named");
     staging.until(&format!("mesonctl run {keyed}"), &run);
     delete();
-    site.until(&format!("test ! -e store/logs/{run}"), "");
+    site.stores()
+        .until(&format!("test ! -e store/logs/{run}"), "");
 }
 
 #[test]
 fn store_that_is_not_mounted_is_reported() {
     let mut site = Site::start("one-node.toml");
-    site.until("cat data/one-node/cluster.json", "store");
+    site.node(1)
+        .until("cat data/one-node/cluster.json", "store");
     site.stop_node(1, SIGTERM);
-    site.run("mv store away");
+    site.stores().run("mv store away");
     site.start_all();
     let health = format!("curl -s {}/health", site.urls[&1]);
     site.until(&health, "mount or restore the store");
-    site.refuses(
+    site.node(1).refuses(
         "mesond check --config cluster.toml",
         "has lost the file cluster.json",
     );
-    site.run("mesond take-store --config cluster.toml");
+    site.node(1).run("mesond take-store --config cluster.toml");
     // The test has no influence on the disk of its machine.
     let others = format!(r#"{health} | sed 's/"[^"]* is nearly full [^"]*"//'"#);
     site.until(&others, r#""problems":[]"#);
@@ -236,10 +243,10 @@ a = command(run = "echo n=$(cat HERE/value) >> $MESON_OUTPUT", outputs = ["n"])
 b = command(run = "echo $$ > HERE/pid-${{ a.n }}; [ ${{ a.n }} = 2 ] || exec sleep 600")
 workflow(name = "late", flow = a >> b)
 "#;
-    site.run("mkdir late; echo 1 > value");
+    site.run("mkdir late; echo 1 > $SHARED/value");
     site.write(
         "late/late.star",
-        &workflow.replace("HERE", site.path().to_str().unwrap()),
+        &workflow.replace("HERE", site.shared("").to_str().unwrap()),
     );
     let run = site.run("mesonctl run late/late.star --pause-before a");
     let run = run.trim();
@@ -247,16 +254,20 @@ workflow(name = "late", flow = a >> b)
     site.run(&format!(
         "mesonctl backup backups/2026-12-17; mesonctl resume {run}"
     ));
-    site.until("ls", "pid-1");
+    site.until("ls $SHARED", "pid-1");
     site.stop_node(1, SIGKILL);
 
-    site.run("echo 2 > value; mkdir data/new; cp data/one-node/secret data/new");
+    site.run("echo 2 > $SHARED/value");
+    site.node(1)
+        .run("mkdir data/new; cp data/one-node/secret data/new");
+    site.copy(&site.laptop(), "backups", &site.node(1));
     site.replace("data/one-node", "data/new");
     site.urls = [(4, site.urls[&1].clone())].into();
-    site.run(&restore);
+    site.node(4).run(&restore);
     site.start_all();
     site.run(&format!("mesonctl resume {run}"));
 
-    site.until("ls", "pid-2");
-    site.until("test -e /proc/$(cat pid-1) || echo ended", "ended");
+    site.until("ls $SHARED", "pid-2");
+    site.on("agent-0")
+        .until("test -e /proc/$(cat $SHARED/pid-1) || echo ended", "ended");
 }

@@ -33,18 +33,18 @@ impl Stages {
         let (node, _) = self.head.split_once("[http]").unwrap();
         let listen = site.urls[&1].replace("http://", "");
         let text = format!(
-            "{node}region = 'eu'\nshards = 2\n[http]\nlisten = '{listen}'\n{}",
+            "{node}region = 'eu'\nshards = 2\n{}listen = '{listen}'\n{}",
+            site.http(),
             self.tail
         );
-        site.write("cluster.toml", &text);
+        site.configure(&text);
     }
 
     fn write(&self, site: &Site, nodes: &[usize], groups: &[&str]) {
         let groups =
             String::from_iter(groups.iter().map(|it| format!("[[cluster.group]]\n{it}\n")));
         let members = String::from_iter(nodes.iter().map(|it| self.members[it - 1].as_str()));
-        site.write(
-            "cluster.toml",
+        site.configure(
             &[&self.head, &groups, &members, &self.tail]
                 .map(String::as_str)
                 .concat(),
@@ -75,7 +75,7 @@ fn replicas(site: &Site) -> Vec<Vec<u64>> {
 
 /// Writes workflows for `us`, whose runs get another group when that region is added.
 fn write_workflows(site: &Site) {
-    let gate = site.path().join("gate").display().to_string();
+    let gate = site.shared("gate").display().to_string();
     for (name, step, more) in [
         ("tick", "noop()".to_owned(), "schedule = every('2s', overlap = 'allow', catchup = '1h')"),
         ("once", "noop()".to_owned(), ""),
@@ -113,7 +113,7 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
     let keyed = site.succeeds("once --key monday");
     site.succeeds("model.star");
     let long = site.run("mesonctl run long.star 2> /dev/null");
-    site.until("cat gate.log", "began");
+    site.until("cat $SHARED/gate.log", "began");
 
     // Three nodes. The change waits for the one that does not run yet.
     stages.write(&site, &[1, 2, 7], &[FIRST]);
@@ -186,10 +186,10 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
         2
     );
     site.run(&format!(
-        "touch gate; mesonctl status {} --watch",
+        "touch $SHARED/gate; mesonctl status {} --watch",
         long.trim()
     ));
-    assert_eq!(site.read("gate.log"), "began\n");
+    assert_eq!(site.run("cat $SHARED/gate.log"), "began\n");
     assert_eq!(site.succeeds("once --key tuesday"), later);
     assert_eq!(
         site.run("mesonctl artifacts fetch m first --to weights > /dev/null 2>&1; cat weights"),
@@ -215,11 +215,12 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
     // A backup has the topology.
     site.run("mesonctl backup copy");
     site.kill_nodes([3, 4, 7]);
+    site.copy(&site.laptop(), "copy", &site.node(5));
     let restore = "mesond restore --config cluster.toml --node 5 --drill copy";
     stages.write(&site, &[5], &["replication = 'global'\nshards = 3"]);
-    site.refuses(restore, "numbers of shards: 2, 1");
+    site.node(5).refuses(restore, "numbers of shards: 2, 1");
     stages.write(&site, &[5], &[FIRST, "replication = 'global'\nshards = 1"]);
-    site.run(restore);
+    site.node(5).run(restore);
     site.start_node(5);
     site.wait_ready(5);
     assert_eq!(site.shard_of(&later), 2);
@@ -228,7 +229,7 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
 /// Applies a file without the members of `eu`, while an attempt runs there. Returns its run.
 fn retire_eu(site: &mut Site, apply: &str, cancel: &str) -> String {
     let (held, status) = (site.submit("held"), "mesonctl cluster status");
-    site.until("ls gate.held", "");
+    site.until("ls $SHARED/gate.held", "");
     for (pool, reason) in [
         ("region = 'eu'", "no other pool would be left"),
         ("name = 'mars'", "runs without pool mars"),
@@ -258,18 +259,22 @@ fn retire_eu(site: &mut Site, apply: &str, cancel: &str) -> String {
     site.until(status, &held);
     site.refuses("mesonctl run held.star", "no pool is in region eu");
     site.succeeds("anywhere");
-    site.run("grep -r anywhere-file store-us && ! grep -r anywhere- store-eu");
+    site.stores()
+        .run("grep -r anywhere-file store-us && ! grep -r anywhere- store-eu");
 
     // The copy waits for a store that has lost its content, and another driver continues it.
-    site.run("mv store-asia/cluster.json marker; touch gate.eu");
+    site.stores()
+        .run("mv store-asia/cluster.json marker; touch $SHARED/gate.eu");
     site.until(status, "cannot use [store.asia]");
-    let logs = site.run("grep -l 'cannot use .store.asia' node-*.log");
+    let logs = site
+        .host()
+        .run("grep -l 'cannot use .store.asia' node-*.log");
     let driver = logs.split(['-', '.']).nth(1).unwrap().parse().unwrap();
     site.stop_node(driver, SIGKILL);
-    site.run("mv marker store-asia/cluster.json");
+    site.stores().run("mv marker store-asia/cluster.json");
     site.start_node(driver);
     site.until(&format!("MESON_URL={} {apply}", site.urls[&3]), "shape");
-    site.run("grep -r held-file store-us");
+    site.stores().run("grep -r held-file store-us");
     let there = format!("MESON_URL={}", site.urls[&3]);
     site.until(&format!("{there} {status}"), "eu (retired, up)");
     site.prints(
@@ -315,7 +320,7 @@ fn omitted_pool_stays_open_while_it_is_needed() {
                 .map(|it| it["name"].clone()),
         )
     };
-    let gate = site.path().join("gate").display().to_string();
+    let gate = site.shared("gate").display().to_string();
     site.write(
         "fit.star",
         &format!(
@@ -330,7 +335,7 @@ fn omitted_pool_stays_open_while_it_is_needed() {
     );
     site.run("mesonctl deploy free.star");
     let run = site.submit("fit.star");
-    site.until("ls gate.seen", "");
+    site.until("ls $SHARED/gate.seen", "");
     let printed = site.run(&format!("{apply} --no-wait"));
     assert_eq!(pools(), ["default", "us"]);
     assert!(
@@ -338,7 +343,9 @@ fn omitted_pool_stays_open_while_it_is_needed() {
         "{printed}"
     );
     site.prints(apply, "pools that the file leaves out stay open");
-    site.run(&format!("touch gate; mesonctl status {run} --watch"));
+    site.run(&format!(
+        "touch $SHARED/gate; mesonctl status {run} --watch"
+    ));
     assert_eq!(site.json(&format!("status {run}"))["state"], "succeeded");
     site.prints(&format!("{apply} --dry-run"), "close pool us in us");
 
@@ -362,7 +369,7 @@ fn replicas_follow_nodes_that_join_and_leave() {
 
     // The node has its region only in its configuration, and that has no groups.
     // It lacks `join = true`, but the store shows that the cluster exists.
-    site.until("cat store/cluster.json", "\"5\"");
+    site.stores().until("cat store/cluster.json", "\"5\"");
     stages.write(&site, &[1, 3, 4, 5], &[]);
     site.start_node(4);
     site.until_page(4, "/health", "it waits to join");
@@ -407,7 +414,7 @@ fn changed_groups_in_a_file_hide_no_runs() {
     stages.head = stages.head.replace("join = true\n", "");
     let regional = "home = 'eu'\nreplication = 'regional'\nshards = 2";
     stages.write(&site, &[1, 3], &[regional]);
-    site.refuses(
+    site.node(1).refuses(
         "mesond check --config cluster.toml --node 1",
         "the first group has the data",
     );
@@ -425,12 +432,13 @@ fn changed_groups_in_a_file_hide_no_runs() {
 
     let start = "timeout 60 mesond start --config cluster.toml --node 1";
     stages.write(&site, &[1], &["replication = 'global'\nshards = 1"; 4]);
-    site.refuses(start, "has 2 shards, not 1");
-    site.refuses(
+    site.node(1).refuses(start, "has 2 shards, not 1");
+    site.node(1).refuses(
         "mesond check --config cluster.toml --node 1",
         "has 2 shards, not 1",
     );
     // Like the data of release 0.3.
-    site.run("rm data/1/topology.json");
-    site.refuses(start, "could not be found; restore the former groups");
+    site.node(1).run("rm data/1/topology.json");
+    site.node(1)
+        .refuses(start, "could not be found; restore the former groups");
 }

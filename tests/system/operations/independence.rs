@@ -32,16 +32,17 @@ fn start_with_proxy(site: &mut Site, runtime: &Runtime) -> Network {
         .filter_map(|it| it.strip_prefix("addr = "));
     let addresses = addresses.map(|it| it.trim_matches('"').parse::<SocketAddr>().unwrap());
     let mesh: BTreeMap<u64, SocketAddr> = (1..).zip(addresses).collect();
-    let network = runtime.block_on(Network::open(&mesh, 1)).unwrap();
+    let network = runtime
+        .block_on(Network::open(site.host_address(), &mesh, 1))
+        .unwrap();
     for node in mesh.keys() {
         let mut config = format!("{}\n[cluster.routes]\n", site.config);
         for other in mesh.keys().filter(|it| *it != node) {
             let route = network.route(*node, *other).unwrap();
             writeln!(config, "{other} = \"{route}\"").unwrap();
         }
-        let file = format!("cluster-{node}.toml");
-        site.write(&file, &config);
-        site.start_node_with(*node, &file);
+        site.node(*node).write("cluster.toml", &config);
+        site.start_node(*node);
     }
     mesh.keys().for_each(|node| site.wait_ready(*node));
     network
@@ -95,7 +96,7 @@ fn region_works_alone_and_champions_survive() {
     let Some((mut site, [eu, _us, asia])) = with_seaweedfs() else {
         return;
     };
-    let (runtime, root) = (Runtime::new().unwrap(), site.path().to_owned());
+    let (runtime, root) = (Runtime::new().unwrap(), site.laptop().folder);
     let network = start_with_proxy(&mut site, &runtime);
     let project = |label: &str, region: &str, edition: u32| {
         let project = Project {

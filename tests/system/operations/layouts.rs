@@ -110,7 +110,7 @@ fn weak_layouts_are_named() {
     for (seed, (layout, warning)) in (1..).zip(all) {
         let file = layout
             .file()
-            .replace("/nonexistent", site.path().to_str().unwrap());
+            .replace("/nonexistent", site.laptop().folder.to_str().unwrap());
         site.write("layout.toml", &file);
         let printed = site.run("mesond check --config layout.toml --node 1 || true");
         let warnings = Vec::from_iter(printed.lines().filter(|it| it.contains("warning  layout")));

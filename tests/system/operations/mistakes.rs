@@ -107,7 +107,7 @@ fn wrong_resume_of_a_training_is_named() {
 #[test]
 fn second_entry_in_a_ledger_fails_the_check() {
     let site = with_samples("one-node.toml");
-    let ledger = site.path().join("ledger").display().to_string();
+    let ledger = site.laptop().folder.join("ledger").display().to_string();
     let check = format!("test $(grep -c \"$MESON_RUN 17-euros\" {ledger}) = 1");
     let options = format!(
         "--quick --workflow ledger.star --param ledger={ledger} --secret amount=17-euros --check"

@@ -1,6 +1,6 @@
 //! The files in `cluster-config`, used as an operator does.
 //!
-//! * `site`: starts a file. * `shipped`: its example. * `disasters`: the runbooks.
+//! * `site`: starts a file. * `shell`: runs scripts on its machines. * `shipped`: its example. * `disasters`: the runbooks.
 //! * `growth`: changes of its shape. * `chaos`, `layouts`, `mistakes`: `mesonctl chaos`.
 //! * `stores`: a store for each region. * `residency`: data that stays in its region.
 //! * `independence`: a region that is cut off, and one that is destroyed.
@@ -17,6 +17,7 @@ mod layouts;
 mod local_reads;
 mod mistakes;
 mod residency;
+mod shell;
 mod shipped;
 mod site;
 mod stores;

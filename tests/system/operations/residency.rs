@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use meson_tests::{DEADLINE, wait_for};
 use serde_json::{Value, json};
 
 use super::growth::start_small_regions;
@@ -65,7 +66,10 @@ fn marked(site: &Site, mark: &str, settings: &str) -> String {
 
 /// Writes all keys and values in the database of a stopped node to a file in its data folder.
 fn decode(site: &Site, node: u64) {
-    let (folder, mut all) = (site.path().join(format!("data/{node}")), Vec::new());
+    let (folder, mut all) = (
+        site.node(node).folder.join(format!("data/{node}")),
+        Vec::new(),
+    );
     let database = fjall::Database::builder(folder.join("shards/node/db"))
         .open()
         .unwrap();
@@ -94,6 +98,17 @@ for top in map(pathlib.Path, sys.argv[1:]):
         for found in {it for part in parts for it in re.findall(rb"MARK[A-Z]+-[a-z]+", part)}:
             print(found.decode())
 "#;
+
+/// Returns the command for the host that prints the markers in these paths.
+fn search(site: &Site, paths: &str) -> String {
+    site.host().write("search.py", SEARCH);
+    format!("python3 search.py {paths}")
+}
+
+/// Returns the paths with all files of some machines. Unless the host stands in for them, they have disks of their own.
+fn of_machines(names: &str) -> String {
+    format!("{names} $(cd network/machines 2> /dev/null && realpath {names} || true)")
+}
 
 fn refuses_what_it_cannot_keep(site: &Site) {
     let eu = "residency = ['eu', 'eu-west']";
@@ -174,7 +189,7 @@ fn confined_data_stays_in_its_regions() {
     let mut site = Site::prepare("three-regions.toml");
     let west = format!(
         "[store.eu-west]\nurl = \"file://{}/store-eu-west\"\n\n[store.us]\n",
-        site.path().display()
+        site.stores().folder.display()
     );
     site.replace("\n[store.us]\n", &format!("\n{west}"));
     site.start_all();
@@ -192,9 +207,11 @@ fn confined_data_stays_in_its_regions() {
     site.until(&format!("mesonctl logs {first}"), "MARKFLOW-log");
     site.run("mesonctl deploy w.star");
     // The promoted models and the deployed code have their second copy in the other allowed store.
-    site.write("search.py", SEARCH);
-    site.run("grep -r MARKOWNER-artifact store-eu-west/blobs; grep -r MARKFLOW-artifact store-eu-west/blobs");
-    site.until("python3 search.py store-eu-west/blobs", "MARKFLOW-bundle");
+    site.stores().run("grep -r MARKOWNER-artifact store-eu-west/blobs; grep -r MARKFLOW-artifact store-eu-west/blobs");
+    site.host().until(
+        &search(&site, "stores/store-eu-west/blobs"),
+        "MARKFLOW-bundle",
+    );
     let second = site.succeeds(&arguments.replace("w.star", "w"));
     assert!(
         site.json(&format!("status {second}"))
@@ -213,17 +230,26 @@ fn confined_data_stays_in_its_regions() {
         format!("mesond copy-store --config cluster.toml --node 1 --from {from} --to asia")
     };
     let plan = retire(&site, "us") + " > plan 2>&1; ! grep 'only copy' plan";
-    site.until(&format!("{}; {plan}", copy("us")), "");
-    site.prints(&copy("eu"), "confined to other regions");
-    site.refuses(&copy("europe"), "no [store.europe]");
-    site.run("rm store-asia/cluster.json");
-    site.refuses(&copy("us"), "[store.asia] has no file cluster.json");
+    wait_for("[store.us] has no only copy", DEADLINE, || {
+        let is_copied = site.node(1).output(&copy("us")).status.success();
+        (is_copied && site.laptop().output(&plan).status.success()).then_some(())
+    });
+    site.node(1)
+        .prints(&copy("eu"), "confined to other regions");
+    site.node(1).refuses(&copy("europe"), "no [store.europe]");
+    site.stores().run("rm store-asia/cluster.json");
+    site.node(1)
+        .refuses(&copy("us"), "[store.asia] has no file cluster.json");
     site.until("mesonctl cluster status", "asia (down)");
 
     site.kill_nodes(1..=7);
     (1..=7).for_each(|node| decode(&site, node));
-    let outside = site.run("python3 search.py data/[3-6] node-[3-6].log store store-us store-asia agent-[12] cache-[12] master-[12]");
-    let inside = site.run("python3 search.py data/[127] store-eu");
+    let found = |paths: &str| site.host().run(&search(&site, paths));
+    let others = of_machines("node-[3-6] agent-[12] master-[12]");
+    let outside = found(&format!(
+        "{others} node-[3-6].log stores/store stores/store-us stores/store-asia"
+    ));
+    let inside = found("node-[127]/data stores/store-eu");
     let kinds = |found: &str, mark: &str| {
         BTreeSet::from_iter(
             KINDS
@@ -239,7 +265,7 @@ fn confined_data_stays_in_its_regions() {
         );
     }
     // Without a residency, each kind has left `us`.
-    let elsewhere = site.run("python3 search.py data/[12567] store-asia");
+    let elsewhere = found("node-[12567]/data stores/store-asia");
     assert_eq!(kinds(&elsewhere, "MARKFREE"), KINDS.into());
 }
 
@@ -262,7 +288,6 @@ fn other_runs_cannot_take_confined_code_elsewhere() {
         // The shards of this run have the code already.
         definition("region = 'us'", "region = 'eu'"),
     ];
-    site.write("search.py", SEARCH);
     site.write("bundled", "MARKFLOW-bundle");
     site.write(
         "w.star",
@@ -280,7 +305,9 @@ fn other_runs_cannot_take_confined_code_elsewhere() {
         format!("{api}/runs"),
         format!("-X PUT {api}/workflows/open"),
     );
-    let search = "python3 search.py data/[35] store store-us store-asia agent-[12] cache-[12]";
+    let others_have =
+        of_machines("node-[35] agent-[12]") + " stores/store stores/store-us stores/store-asia";
+    let search = &search(&site, &others_have);
     // The second round has lost the upload.
     for round in [
         ":",
@@ -289,7 +316,7 @@ fn other_runs_cannot_take_confined_code_elsewhere() {
             &bundle[bundle.len() - 40..]
         ),
     ] {
-        site.run(round);
+        site.stores().run(round);
         let runs = others.iter().map(|it| send(&submit, it));
         for answer in runs.chain([send(&deploy, &others[0])]) {
             assert!(
@@ -297,7 +324,7 @@ fn other_runs_cannot_take_confined_code_elsewhere() {
                 "{round}: {answer}"
             );
         }
-        assert_eq!(site.run(search), "");
+        assert_eq!(site.host().run(search), "");
     }
 
     // This upload names no region, like one of release 0.4. So it goes to the confined group.
@@ -309,5 +336,5 @@ fn other_runs_cannot_take_confined_code_elsewhere() {
         let run = answer["id"].as_str().unwrap_or_else(|| panic!("{answer}"));
         site.run(&format!("mesonctl status {run} --watch"));
     }
-    site.prints(search, "MARKFLOW-bundle");
+    site.host().prints(search, "MARKFLOW-bundle");
 }

@@ -57,8 +57,10 @@ fn cancel_ends_waiting_steps_while_the_broker_moves() {
         .unwrap();
     site.until(&format!("mesonctl history {run}"), "waits for resources");
     let other = &site.urls[&(leader.as_u64().unwrap() % 3 + 1)];
+    let broker = site.process(leader.as_u64().unwrap());
+    broker.signal(Signal::SIGSTOP).unwrap();
     site.run(&format!(
-        "kill -STOP $(cat node-{leader}.pid); curl -sf --json {{}} {other}/v1/runs/{run}/cancel"
+        "curl -sf --json {{}} {other}/v1/runs/{run}/cancel"
     ));
     site.until(
         &format!("curl -s {other}/v1/runs/{run}"),
@@ -123,9 +125,10 @@ fn start_secure(site: &mut Site, host: &str) {
         site.urls[&1].replace("http://127.0.0.1", &format!("https://{host}")),
     );
     site.start_node(1);
-    site.until("cat node-1.log", "ready");
-    let token = site.run("mesonctl token create --role admin --secret data/*/secret 2> /dev/null");
-    let ca = site.run("ls data/*/certificates/ca.pem");
+    site.host().until("cat node-1.out", "ready");
+    let node = site.node(1);
+    let token = node.run("mesonctl token create --role admin --secret data/*/secret 2> /dev/null");
+    let ca = node.run("ls $PWD/data/*/certificates/ca.pem");
     site.variables = vec![("MESON_TOKEN", token), ("MESON_CA", ca.trim().to_owned())];
 }
 
@@ -135,7 +138,7 @@ fn file_for_slurm_works() {
     let Some(slurm) = Slurm::start(&[("n1", 4, 4000), ("n2", 2, 2000)]) else {
         return;
     };
-    let mut site = Site::prepare("slurm.toml");
+    let mut site = Site::on_host("slurm.toml");
     site.replace("/shared/meson", slurm.shared().to_str().unwrap());
     site.replace(
         "# slurm_conf = \"/etc/slurm/slurm.conf\"",
@@ -152,10 +155,10 @@ fn file_for_kubernetes_works() {
         return;
     };
     kubernetes.kubectl(&["create", "namespace", "meson"]);
-    let mut site = Site::prepare("kubernetes.toml");
+    let mut site = Site::on_host("kubernetes.toml");
     site.replace(
         "s3://example-bucket",
-        &format!("file://{}", site.path().display()),
+        &format!("file://{}", site.stores().folder.display()),
     );
     site.replace(
         "# kubeconfig = \"kubeconfig\"",

@@ -47,15 +47,16 @@ workflow(name = "note", region = "asia", replication = "global", flow = write)
 
 /// Prepares the site, and returns it with the stores of `eu`, `us` and `asia`. `None`: SeaweedFS is not installed.
 pub(super) fn with_seaweedfs() -> Option<(Site, [S3; 3])> {
+    let mut site = Site::prepare("three-regions.toml");
+    let (host, stores) = (site.host_address(), site.stores().folder);
     let servers = std::thread::scope(|scope| {
         [(); 3]
-            .map(|()| scope.spawn(S3::start))
+            .map(|()| scope.spawn(|| S3::start_at(host, &stores)))
             .map(|it| it.join().unwrap())
     });
     let [Some(eu), Some(us), Some(asia)] = servers else {
         return None;
     };
-    let mut site = Site::prepare("three-regions.toml");
     for (folder, server) in [
         ("store", &eu),
         ("store-eu", &eu),
@@ -63,7 +64,7 @@ pub(super) fn with_seaweedfs() -> Option<(Site, [S3; 3])> {
         ("store-asia", &asia),
     ] {
         site.replace(
-            &format!("url = \"file://{}/{folder}\"", site.path().display()),
+            &format!("url = \"file://{}/{folder}\"", stores.display()),
             &server.https_store(),
         );
     }

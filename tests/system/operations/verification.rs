@@ -9,7 +9,10 @@ use super::{disasters::commands, site::Site};
 
 /// Writes a record into shard 0 of a stopped node, behind the first range of a comparison.
 fn plant(site: &Site, node: u64, value: &str) {
-    let path = site.path().join(format!("data/{node}/shards/node/db"));
+    let path = site
+        .node(node)
+        .folder
+        .join(format!("data/{node}/shards/node/db"));
     let database = Database::builder(path).open().unwrap();
     let state = database
         .keyspace("state", KeyspaceCreateOptions::default)
@@ -33,18 +36,19 @@ fn differing_replica_leaves_only_if_a_majority_agrees() {
     }
 
     let check = "mesond check --config cluster.toml --node 3 || true";
-    site.prints(check, "ok       data folder");
-    let journal = site.path().join("data/3/shards/node/db/0.jnl");
+    let third = site.node(3);
+    third.prints(check, "ok       data folder");
+    let journal = third.folder.join("data/3/shards/node/db/0.jnl");
     let whole = fs::read(&journal).unwrap();
     let mut damaged = whole.clone();
     damaged[0] ^= 1;
     fs::write(&journal, &damaged).unwrap();
-    site.prints(check, "0.jnl is damaged at byte 0");
+    third.prints(check, "0.jnl is damaged at byte 0");
     assert!(fs::read(&journal).unwrap() == damaged);
     fs::write(&journal, whole).unwrap();
-    site.run("mv data/3 intact; mkdir data/3; echo { > data/3/topology.json");
-    site.prints(check, "problem  data folder: cannot read");
-    site.run("rm -r data/3; mv intact data/3");
+    third.run("mv data/3 intact; mkdir data/3; echo { > data/3/topology.json");
+    third.prints(check, "problem  data folder: cannot read");
+    third.run("rm -r data/3; mv intact data/3");
 
     site.start_node(1);
     site.start_node(2);
@@ -57,9 +61,9 @@ fn differing_replica_leaves_only_if_a_majority_agrees() {
 
     // Without a command, node 3 compares its replicas after its start.
     site.start_node(3);
-    site.until(
+    site.host().until(
         "grep 'trust its data' node-2.log",
         "nodes [1, 3] against [2]",
     );
-    assert!(!site.read("node-1.log").contains("trust its data"));
+    assert!(!site.host().read("node-1.log").contains("trust its data"));
 }

@@ -18,12 +18,10 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use meson_launcher::Process;
 use meson_tests::{DEADLINE, wait_for};
 
 use self::checks::{answers_are_the_same, everything_is_there};
 use self::site::{Site, files, releases};
-use crate::support::assert_prints;
 
 /// The release whose data needs a conversion.
 const POSITIONAL: &str = "0.0.0";
@@ -31,23 +29,24 @@ const ORIGINAL: &str = "coordinator/shards/node";
 const JOURNAL: &str = "coordinator/shards/node/db/0.jnl";
 
 /// Starts node 1, which must end by itself and leave its data as it is. Returns the exit code and the message.
-fn refused(site: &Site) -> (Option<i32>, String) {
-    let before = files(&site.path(ORIGINAL));
-    let mut start = site.mesond("start", 1);
-    let mut process = Process::serve(&mut start, &site.path("refused.log")).unwrap();
+fn refused(site: &mut Site) -> (Option<i32>, String) {
+    let (before, earlier) = (files(&site.path(ORIGINAL)), site.log().len());
+    let printed = site.path("node-1.out");
+    let process = site.start(1);
     let status = wait_for("it ends by itself", DEADLINE, || {
         let status = process.status();
         // A coordinator that serves prints a line.
-        let ready = fs::read_to_string(site.path("refused.out")).unwrap();
+        let ready = fs::read_to_string(&printed).unwrap();
         assert_eq!(ready, "", "{}", process.log());
         status
     });
+    site.kill();
     assert!(
         files(&site.path(ORIGINAL)) == before,
         "the data has changed"
     );
     assert!(!site.path("coordinator/shards/converting").exists());
-    (status.code(), process.log())
+    (status.code(), site.log().split_off(earlier))
 }
 
 #[test]
@@ -85,7 +84,7 @@ fn cluster_continues_from_one_converted_node() {
     let mut site = Site::unpack(POSITIONAL);
     site.create_certificates();
     site.configure("coordinator", &[1, 2, 3]);
-    let (code, message) = refused(&site);
+    let (code, message) = refused(&mut site);
     assert_eq!(code, Some(2), "{message}");
     assert!(message.contains("mesond restore"), "{message}");
 
@@ -157,9 +156,9 @@ fn damaged_old_data_is_not_converted() {
             "\"state\" of the database is missing",
         ),
     ] {
-        let site = Site::unpack(POSITIONAL);
+        let mut site = Site::unpack(POSITIONAL);
         damage(&site.path(ORIGINAL).join("db").join(part)).unwrap();
-        let (_, message) = refused(&site);
+        let (_, message) = refused(&mut site);
         assert!(
             message.contains(cause) && message.contains("from a backup"),
             "{message}"
@@ -179,7 +178,7 @@ fn original_that_changes_after_its_conversion_is_reported() {
     site.wait_until_ready();
     site.kill();
     fs::write(site.path(JOURNAL), journal).unwrap();
-    let (code, message) = refused(&site);
+    let (code, message) = refused(&mut site);
     assert_eq!(code, Some(2), "{message}");
     assert!(message.contains("after its conversion"), "{message}");
 
@@ -191,11 +190,11 @@ fn original_that_changes_after_its_conversion_is_reported() {
 
 #[test]
 fn data_folder_of_a_newer_release_is_refused() {
-    let site = Site::unpack("0.2.0");
+    let mut site = Site::unpack("0.2.0");
     let path = site.path(ORIGINAL).join("identity");
     let identity = fs::read_to_string(&path).unwrap();
     fs::write(path, identity.replace("\"format\": 1", "\"format\": 99")).unwrap();
-    let (code, message) = refused(&site);
+    let (code, message) = refused(&mut site);
     assert_eq!(code, Some(2), "{message}");
     for part in ["has format 99", "install the release that wrote it"] {
         assert!(message.contains(part), "{message}");
@@ -209,7 +208,7 @@ fn backup_of_a_newer_release_is_refused() {
     let manifest = fs::read_to_string(&path).unwrap();
     fs::write(path, manifest.replacen('{', "{\"version\": 99,", 1)).unwrap();
     site.configure("restored", &[]);
-    let output = site.mesond("restore", 2).arg("backup").output().unwrap();
-    assert_prints(&output, "cluster version 99");
-    assert!(!output.status.success() && !site.path("restored").exists());
+    let refusal = site.try_restore(2, "backup").unwrap_err().to_string();
+    assert!(refusal.contains("cluster version 99"), "{refusal}");
+    assert!(!site.path("node-1/restored").exists());
 }

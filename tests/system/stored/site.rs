@@ -1,27 +1,35 @@
-//! The recorded data of a release in a folder, with the present coordinators and a new pool.
+//! The recorded data of a release, with the present coordinators and a new pool. Each server has its own machine.
+//!
+//! The data moves to the folders `node-1` to `node-3` and `stores`. Links stay in its place, for the test on the host.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
+use std::net::Ipv4Addr;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use meson_launcher::{Process, config, run};
-use meson_tests::pool::Pool;
+use meson_launcher::machines::Placement;
+use meson_launcher::{Group, Process, config, run};
+use meson_tests::pool::AGENT_CPUS;
 use meson_tests::{DEADLINE, binaries, free_port, programs, root, wait_for};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 /// With this timing, a busy machine causes no elections.
 const SLOW_ELECTIONS: &str =
     "[cluster.timing]\nheartbeat_ms = 200\nelection_min_ms = 1000\nelection_max_ms = 2000\n";
 
+const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
+
 fn recorded() -> PathBuf {
     root().join("crates/engine/tests/recorded")
 }
 
-fn free_address() -> String {
-    format!("127.0.0.1:{}", free_port())
+fn free_address(machine: Ipv4Addr) -> String {
+    format!("{machine}:{}", free_port())
 }
 
 /// Returns the versions of all recorded releases.
@@ -47,11 +55,14 @@ pub(super) struct Site {
     pub(super) release: String,
     /// The content of `answers.json` or `cluster.json`.
     pub(super) recorded: Value,
-    running: Vec<Process>,
+    servers: Group,
+    /// The addresses of the coordinators' machines.
+    machines: Vec<Ipv4Addr>,
+    /// The ids of their nodes. Empty: the first machine has a coordinator without a cluster.
+    members: Vec<u64>,
     pub(super) urls: Vec<String>,
     admin: OnceCell<String>,
-    /// Only its master and its agent run.
-    pool: Pool,
+    master: String,
     folder: tempfile::TempDir,
 }
 
@@ -75,24 +86,81 @@ impl Site {
         let mut tar = Command::new("tar");
         tar.arg("-xzf").arg(source.join(archive));
         assert!(tar.current_dir(&folder).status().unwrap().success());
-        let mut pool = Pool::start(1, "");
-        pool.kill("coordinator");
+        let placement = Placement::apart(&folder.path().join("network"), &[binaries()]);
         let answers = fs::read(source.join(answers)).unwrap();
-        Self {
+        let mut site = Self {
             release: release.to_owned(),
             recorded: serde_json::from_slice(&answers).unwrap(),
-            running: Vec::new(),
+            servers: Group::placed(folder.path(), placement.unwrap()),
+            machines: Vec::new(),
+            members: Vec::new(),
             urls: Vec::new(),
             admin: OnceCell::new(),
-            pool,
+            master: String::new(),
             folder,
+        };
+        site.distribute();
+        site.start_pool();
+        site
+    }
+
+    /// Gives each machine its part of the data.
+    fn distribute(&mut self) {
+        let entries = fs::read_dir(&self.folder).unwrap();
+        let names =
+            Vec::from_iter(entries.map(|it| it.unwrap().file_name().into_string().unwrap()));
+        for machine in NODES {
+            let folders = [self.path(machine), self.path("stores")];
+            let address = self.servers.placement.add(machine, &folders);
+            self.machines.push(address.unwrap());
+            fs::copy(self.path("coordinator/secret"), folders[0].join("secret")).unwrap();
         }
+        for name in names {
+            let folder = match name.strip_prefix("data-") {
+                Some(node) => format!("node-{node}"),
+                None if name == "coordinator" => NODES[0].to_owned(),
+                None if name.starts_with("store") => "stores".to_owned(),
+                None => continue,
+            };
+            let (old, new) = (self.path(&name), self.path(&folder).join(&name));
+            fs::rename(&old, &new)
+                .and_then(|()| symlink(new, old))
+                .unwrap();
+        }
+    }
+
+    fn start_pool(&mut self) {
+        let master = (self.servers.add("master", &[]).unwrap(), free_port()).into();
+        self.master = format!("http://{master}");
+        self.servers.add("agent", &[]).unwrap();
+        let resources = format!("cpus:{AGENT_CPUS};mem:100000;disk:100000");
+        let mut master = programs().master(master, &self.path("master"));
+        master.arg("--allocation_interval=200ms");
+        let agent = programs().agent(&self.master, &resources, &self.path("agent"));
+        for (name, mut command) in [("master", master), ("agent", agent)] {
+            self.servers.start(name, &mut command).unwrap();
+        }
+    }
+
+    fn machine(&self, node: u64) -> &'static str {
+        let index = self.members.iter().position(|it| *it == node);
+        NODES[index.unwrap_or_default()]
+    }
+
+    fn copy(&self, path: &str, to: &str) {
+        run(Command::new("cp")
+            .args(["-aT", path, to])
+            .current_dir(&self.folder))
+        .unwrap();
     }
 
     pub(super) fn create_certificates(&self) {
         let (folder, secret) = (self.path("certs"), self.path("coordinator/secret"));
         let options = ["--secret", secret.to_str().unwrap()];
         programs().certificates(&folder, "pool", &options).unwrap();
+        for machine in NODES {
+            self.copy("certs/coordinators", &format!("{machine}/certs"));
+        }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -101,12 +169,14 @@ impl Site {
 
     /// Writes the configuration. Without `members`, the coordinator has no cluster.
     pub(super) fn configure(&mut self, data: &str, members: &[u64]) {
-        let mut config = config::node("pool", data) + "secret = 'coordinator/secret'\n";
+        let mut config = config::node("pool", data) + "secret = 'secret'\n";
         config += "[retention]\nruns = 'forever'\nartifacts = 'forever'\n";
         config += "[notify.team]\ncommand = ['true']\n";
-        config += &config::store(&self.path("store"));
-        config += "[http]\ntokens = true\n";
-        let addresses: Vec<_> = (0..members.len().max(1)).map(|_| free_address()).collect();
+        config += &config::store(&self.path("stores/store"));
+        config += "[http]\ntokens = true\ninsecure = true\n";
+        self.members = members.to_vec();
+        let machines = self.machines.iter().take(members.len().max(1));
+        let addresses = Vec::from_iter(machines.copied().map(free_address));
         self.urls = addresses.iter().map(|it| format!("http://{it}")).collect();
         if members.is_empty() {
             writeln!(config, "listen = {:?}", addresses[0]).unwrap();
@@ -117,17 +187,22 @@ impl Site {
         }
         config.push_str(&self.pool_sections());
         for (region, folder) in self.recorded["stores"].as_object().into_iter().flatten() {
-            let url = format!("file://{}", self.path(folder.as_str().unwrap()).display());
+            let url = format!(
+                "file://{}",
+                self.path("stores").join(folder.as_str().unwrap()).display()
+            );
             writeln!(config, "[store.{region}]\nurl = {url:?}").unwrap();
         }
-        fs::write(self.path("node.toml"), config).unwrap();
+        for machine in NODES {
+            fs::write(self.path(machine).join("node.toml"), &config).unwrap();
+        }
     }
 
     fn cluster_sections(&self, members: &[u64]) -> String {
-        let mut config = "[cluster]\ncertificates = \"certs/coordinators\"\n".to_owned();
+        let mut config = "[cluster]\ncertificates = \"certs\"\n".to_owned();
         let mut routes = "[cluster.routes]\n".to_owned();
         for (index, (id, url)) in members.iter().zip(&self.urls).enumerate() {
-            let mesh = free_address();
+            let mesh = free_address(self.machines[index]);
             let region = self.recorded["regions"][index].as_str().unwrap_or("local");
             config += &config::member(*id, &mesh, url);
             writeln!(config, "region = {region:?}").unwrap();
@@ -142,9 +217,9 @@ impl Site {
 
     /// Returns a pool for each region, also for a retired one. All have the same master.
     fn pool_sections(&self) -> String {
-        let (masters, executor) = ([self.pool.master_url()], binaries().join("meson-executor"));
-        // The cache of this machine could have files that the recorded store lacks.
-        let options = format!(", memory = 'measure', cache = {:?}", self.folder.path());
+        let (masters, executor) = ([&self.master], binaries().join("meson-executor"));
+        // The cache of the host could have files that the recorded store lacks.
+        let options = format!(", memory = 'measure', cache = {:?}", self.path("agent"));
         let pool = config::pool(masters, &executor, &options).unwrap();
         if self.recorded["regions"].is_null() {
             return pool;
@@ -157,26 +232,36 @@ impl Site {
     }
 
     /// Returns `mesond start` or `mesond restore` for a node.
-    pub(super) fn mesond(&self, action: &str, node: u64) -> Command {
+    fn mesond(&self, action: &str, node: u64) -> Command {
         let mut command = programs().mesond(action, "node.toml");
         command.args(["--node", &node.to_string()]);
-        command.current_dir(&self.folder);
+        command.current_dir(self.path(self.machine(node)));
         command
     }
 
-    pub(super) fn restore(&self, node: u64, backup: &str) {
-        run(self.mesond("restore", node).arg(backup)).unwrap();
+    /// Copies a backup to the machine of a node, and restores it there.
+    pub(super) fn try_restore(&mut self, node: u64, backup: &str) -> anyhow::Result<String> {
+        let (machine, mut restore) = (self.machine(node), self.mesond("restore", node));
+        self.copy(backup, &format!("{machine}/backup"));
+        self.servers.placement.power_on(machine)?;
+        self.servers
+            .placement
+            .on(machine, restore.arg("backup"), run)
     }
 
-    pub(super) fn start(&mut self, node: u64) {
-        let process = Process::spawn(&mut self.mesond("start", node), &self.path("log"));
-        self.running.push(process.unwrap());
+    pub(super) fn restore(&mut self, node: u64, backup: &str) {
+        self.try_restore(node, backup).unwrap();
+    }
+
+    pub(super) fn start(&mut self, node: u64) -> &mut Process {
+        let (machine, mut start) = (self.machine(node), self.mesond("start", node));
+        self.servers.start(machine, &mut start).unwrap()
     }
 
     /// Waits until the coordinators answer.
     pub(super) fn wait_until_ready(&mut self) {
         wait_for("the coordinators answer", DEADLINE, || {
-            self.running.iter_mut().for_each(|it| it.check().unwrap());
+            self.servers.check().unwrap();
             let runs = self.mesonctl_as(self.admin(), &["runs", "--timeout", "1"]);
             runs.status.success().then_some(())
         });
@@ -184,11 +269,16 @@ impl Site {
 
     /// Sends SIGKILL to all coordinators.
     pub(super) fn kill(&mut self) {
-        self.running.clear();
+        for machine in NODES {
+            if self.servers.get(machine).is_some() {
+                self.servers.end(machine, Signal::SIGKILL).unwrap();
+            }
+        }
     }
 
+    /// Returns the log of the first machine's coordinators.
     pub(super) fn log(&self) -> String {
-        fs::read_to_string(self.path("log")).unwrap_or_default()
+        fs::read_to_string(self.path("node-1.log")).unwrap_or_default()
     }
 
     pub(super) fn admin(&self) -> &str {
@@ -266,9 +356,8 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        self.kill();
         if std::thread::panicking() {
-            eprintln!("--- data of release {}\n{}", self.release, self.log());
+            eprintln!("--- data of release {}", self.release);
         }
     }
 }
