@@ -12,9 +12,11 @@ from machine import ROOT
 
 @pytest.fixture(scope="session")
 def shared():
-    """A folder in memory with the programs and Python, which all users can read. It ends with the namespace."""
-    assert "MESON_TEST_ISOLATED" in os.environ, "start pytest with isolated.sh"
+    """A folder in memory with the programs and Python, which all users can read. It ends with the machine."""
+    assert "MESON_TEST_ISOLATED" in os.environ, "use `cargo xtask test --long`, which starts a machine for pytest"
+    subprocess.run(["ip", "address", "add", "10.87.0.1/32", "dev", "eth0"], check=True)
     folder = Path("/srv")
+    folder.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "shared", folder], check=True)
     for name in ("bin", "python"):
         (folder / name).mkdir()

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts a Slurm with one node in the current folder, within `isolated.sh`. The devices gpu0 to gpu3 stand in for GPUs.
+# Starts a Slurm with one node in the current folder, on a machine of its own. The devices gpu0 to gpu3 stand in for GPUs.
 # With the argument `confined`, control groups v2 limit the devices and the memory of jobs. That needs `virtual.sh`.
 set -eu
 export SLURM_CONF="$PWD/slurm.conf"

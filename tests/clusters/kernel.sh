@@ -16,6 +16,6 @@ for package in *.deb; do dpkg-deb --extract "$package" all; done
 modules=kernel/root/lib/modules/$(basename all/boot/vmlinuz-* | cut -d- -f2-)
 mkdir -p "$modules"
 cp all/boot/vmlinuz-* kernel/vmlinuz
-find all -regextype posix-extended -regex '.*/(virtio|9p|netfs|fscache|overlay|bridge|stp|llc|inet_diag|tcp_diag)\w*\.ko.*' -exec cp -t "$modules" {} +
+find all -regextype posix-extended -regex '.*/(virtio|9p|netfs|fscache|overlay|veth|bridge|stp|llc|inet_diag|tcp_diag)\w*\.ko.*' -exec cp -t "$modules" {} +
 find "$modules" -name '*.xz' -exec busybox unxz {} + -o -name '*.zst' -exec unzstd -q --rm {} +
 mv kernel "$1"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Starts the Kubernetes of the system tests in the current folder, with images, DNS, Services and a bucket:
 #   services.sh SHARED [PATH]...
-# All containers see the Python in SHARED, and the PATHs. It runs within `isolated.sh`, and returns when all is ready.
+# All containers see the Python in SHARED, and the PATHs. It needs a machine of its own, and returns when all is ready.
 set -eu
 shared=$1
 shift

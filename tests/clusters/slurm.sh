@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts a Slurm with accounting in the current folder, within `isolated.sh`. It returns when the nodes are idle.
+# Starts a Slurm with accounting in the current folder, on a machine of its own. It returns when the nodes are idle.
 # The user `games` may submit two jobs at a time, and `nobody` any number. Jobs in `urgent` preempt those in `short`.
 set -eu
 export SLURM_CONF="$PWD/slurm.conf"

@@ -22,7 +22,7 @@ set -e
 /busybox mount -t proc proc /proc
 /busybox --install -s /bin
 depmod
-modprobe -a virtio_pci 9pnet_virtio 9p overlay bridge tcp_diag || echo "assuming that the missing modules are built in"
+modprobe -a virtio_pci 9pnet_virtio 9p overlay veth bridge tcp_diag || echo "assuming that the missing modules are built in"
 mount -t 9p -o ro,trans=virtio,cache=loose,msize=512000 host /host
 mount -t tmpfs changes /changes
 mkdir /changes/upper /changes/work

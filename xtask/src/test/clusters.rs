@@ -1,7 +1,9 @@
 //! The long tests on a busy and restricted Slurm and Kubernetes, and with control groups v2, in `tests/clusters`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use anyhow::Context;
 
 use super::python;
 use crate::setup::{self, Need};
@@ -55,31 +57,53 @@ pub(super) fn cgroups() -> anyhow::Result<Command> {
     let venv = cache()?.join("python-cgroups");
     setup::venv(&venv, &["pytest"])?;
     let mut pytest = program("bash");
+    // A kernel that was unpacked without the module for the devices of machines has another folder.
     pytest
         .arg("virtual.sh")
-        .arg(cache()?.join("kernel"))
-        .args(["sh", "isolated.sh"])
-        .arg(venv.join("bin/python3"))
-        .args(["-m", "pytest", "-q", "long_cgroups.py"])
-        .current_dir(root().join("tests/clusters"))
-        .env("MESON_BIN", target("debug"));
+        .arg(cache()?.join("kernel-with-veth"));
+    pytest.arg(target("debug").join("machines"));
+    // The script puts its copies of the programs there.
+    on_machine(
+        &mut pytest,
+        &venv.join("bin/python3"),
+        &[std::env::temp_dir()],
+    )?;
+    pytest.args(["-m", "pytest", "-q", "long_cgroups.py"]);
     Ok(pytest)
 }
 
 /// Installs what the other tests need, and returns their command.
 pub(super) fn command() -> anyhow::Result<Command> {
     let mut tools = Tools::new()?;
-    let names = ["kubelet", "slurm", "helm", "weed"].into_iter();
+    let names = ["kubelet", "slurm", "helm", "weed", "ip"].into_iter();
     names
         .filter_map(Tool::named)
         .try_for_each(|it| tools.install(it))?;
     setup::debian(&SERVERS)?;
-    let mut pytest = program("sh");
-    pytest
-        .arg("isolated.sh")
-        .arg(python::with_torch(&["scikit-learn", "pyyaml"])?)
-        .arg(root().join("xtask/run_pytest.py"))
-        .current_dir(root().join("tests/clusters"))
-        .env("MESON_BIN", target("debug"));
+    let mut pytest = program(target("debug").join("machines"));
+    let python = python::with_torch(&["scikit-learn", "pyyaml"])?;
+    let installed = [setup::KUBERNETES, setup::HELM, setup::SEAWEEDFS].map(setup::conda_folder);
+    on_machine(&mut pytest, &python, &installed)?;
+    pytest.arg(root().join("xtask/run_pytest.py"));
     Ok(pytest)
+}
+
+/// Adds the arguments with which the program `machines` starts this Python on a new machine. All servers end with it.
+fn on_machine(command: &mut Command, python: &Path, mounts: &[PathBuf]) -> anyhow::Result<()> {
+    let disk = cache()?.join("machine");
+    if disk.exists() {
+        std::fs::remove_dir_all(&disk)
+            .with_context(|| format!("cannot delete {}", disk.display()))?;
+    }
+    command.arg(disk).arg("--programs").arg(target("debug"));
+    command.arg("--python").args(python.ancestors().nth(2));
+    for folder in [root(), "/sys/fs/cgroup".into()].iter().chain(mounts) {
+        command.arg("--mount").arg(folder);
+    }
+    command
+        .args(["--", "env", "MESON_TEST_ISOLATED=1"])
+        .arg(python);
+    command.current_dir(root().join("tests/clusters"));
+    command.env("MESON_BIN", target("debug"));
+    Ok(())
 }
