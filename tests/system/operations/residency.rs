@@ -293,7 +293,8 @@ fn other_runs_cannot_take_confined_code_elsewhere() {
         "w.star",
         "a = command(run = 'cat bundled', files = ['bundled'])\nworkflow(name = 'w', flow = a, residency = 'eu')",
     );
-    let confined = site.json(&format!("status {}", site.succeeds("w.star")));
+    let first = site.submit("w.star");
+    let confined = site.json(&format!("status {first}"));
     let bundle = confined["bundle"].as_str().unwrap();
     let send = |request: &str, definition: &Value| -> Value {
         let body = json!({"definition": definition, "bundle": bundle});
@@ -305,6 +306,12 @@ fn other_runs_cannot_take_confined_code_elsewhere() {
         format!("{api}/runs"),
         format!("-X PUT {api}/workflows/open"),
     );
+    // These nodes have learned only just now that the group of `eu` is confined.
+    for node in [3, 5] {
+        let answer = send(&format!("{}/v1/runs", site.urls[&node]), &others[0]);
+        assert!(answer.to_string().contains("upload them again"), "{answer}");
+    }
+    site.run(&format!("mesonctl status {first} --watch"));
     let others_have =
         of_machines("node-[35] agent-[12]") + " stores/store stores/store-us stores/store-asia";
     let search = &search(&site, &others_have);

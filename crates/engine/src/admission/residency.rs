@@ -1,5 +1,7 @@
 //! Refuses a run whose data would leave its regions, and records which groups of shards have confined data.
 
+use std::time::Duration;
+
 use meson_consensus::Members;
 use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::RunId;
@@ -18,6 +20,8 @@ use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Maximum number of confined owners.
 const MAX_OWNERS: usize = 1_000;
+
+const POLL: Duration = Duration::from_millis(100);
 
 pub(super) fn rejected(definition: &Definition, problem: String) -> EngineError {
     EngineError::Rejected {
@@ -181,19 +185,48 @@ pub(crate) async fn admit(
         return Ok(());
     }
     check(node, definition, run)?;
-    let known = topology
-        .confined
-        .groups
-        .get(&topology.widest().group_with(&ShardKey::run(run)));
-    if known.is_some_and(|it| it.is_within(residency)) {
-        return Ok(());
-    }
-    let call = ConfineGroup {
-        run: run.clone(),
-        residency: residency.clone(),
+    let group = topology.widest().group_with(&ShardKey::run(run));
+    let is_confined = |it: &Topology| {
+        let known = it.confined.groups.get(&group);
+        known.is_some_and(|it| it.is_within(residency))
     };
-    let problem = node.call(&ShardKey::cluster(), call).await?;
-    problem.map_or(Ok(()), |problem| Err(rejected(definition, problem)))
+    if !is_confined(&topology) {
+        let call = ConfineGroup {
+            run: run.clone(),
+            residency: residency.clone(),
+        };
+        if let Some(problem) = node.call(&ShardKey::cluster(), call).await? {
+            return Err(rejected(definition, problem));
+        }
+    }
+    // A node that does not know it would copy the group's bundles to other regions.
+    spread(node, ConfineGroup::ACTION, is_confined).await
+}
+
+/// Waits until the topology of this node has a change, and all reachable nodes have that topology.
+pub(crate) async fn spread(
+    node: &Cluster,
+    action: &'static str,
+    has_change: impl Fn(&Topology) -> bool,
+) -> Result<(), EngineError> {
+    let spread = async {
+        while !has_change(&node.topology()) {
+            tokio::time::sleep(POLL).await;
+        }
+        let revision = node.topology().revision;
+        let is_behind = |member| {
+            node.reported_state(member)
+                .is_some_and(|it| it.topology < revision)
+        };
+        while members(node).into_keys().any(is_behind) {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    let spread = tokio::time::timeout(node.timing().call, spread).await;
+    spread.map_err(|_| EngineError::Unavailable {
+        action,
+        reason: "not all coordinators have confirmed it".to_owned(),
+    })
 }
 
 shard_call! {

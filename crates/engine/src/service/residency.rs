@@ -1,7 +1,5 @@
 //! The residency of owners, and of the workflows and files that users send.
 
-use std::time::Duration;
-
 use meson_core::definition::Definition;
 use meson_core::owner::Owner;
 use meson_core::residency::{ConfinedOwners, Residency};
@@ -16,8 +14,6 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::ShardCall;
 use crate::runs::ids;
-
-const POLL: Duration = Duration::from_millis(100);
 
 fn refusal(action: &'static str, reason: String) -> EngineError {
     EngineError::BadInput {
@@ -70,20 +66,7 @@ impl Engine {
                 },
             )
             .await?;
-        let spread = async {
-            let is_behind = |member| {
-                node.reported_state(member)
-                    .is_some_and(|it| it.topology < revision)
-            };
-            while residency::members(node).into_keys().any(is_behind) {
-                tokio::time::sleep(POLL).await;
-            }
-        };
-        let spread = tokio::time::timeout(node.timing().call, spread).await;
-        spread.map_err(|_| EngineError::Unavailable {
-            action,
-            reason: "not all coordinators have confirmed it".to_owned(),
-        })
+        residency::spread(node, action, |it| it.revision >= revision).await
     }
 
     /// Fails if the runs of a registered workflow would be refused because of their residency.
