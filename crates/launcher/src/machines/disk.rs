@@ -29,5 +29,7 @@ pub(super) fn install(root: &Path, name: &str) -> io::Result<()> {
     }
     symlink("/usr", root.join("host/usr"))?;
     symlink("/host/names/hosts", root.join("etc/hosts"))?;
+    // The network has no name server.
+    fs::write(root.join("etc/resolv.conf"), "")?;
     fs::write(root.join("etc/hostname"), format!("{name}\n"))
 }
