@@ -655,7 +655,7 @@ impl Scenario {
             );
         }
         if self == Self::PowerCut && !SilentSockets::are_possible() {
-            return Some("this system does not allow pidfd_getfd, which keeps the sockets of a killed process open".to_owned());
+            return Some("this system cannot keep the sockets of a killed process open and silent; that needs pidfd_getfd and IP_MINTTL".to_owned());
         }
         if matches!(self, Self::DiskStall | Self::DiskSlow) && !SyncDelay::is_possible() {
             return Some("this system does not allow seccomp filters with a listener".to_owned());
