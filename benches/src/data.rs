@@ -348,7 +348,7 @@ fn memory(table: &mut Table, sizes: [u64; 2]) -> anyhow::Result<()> {
         let (artifact, _) = site.upload(&site.path("source/0"))?;
         fs::remove_dir_all(site.path("source"))?;
         site.download(&artifact, "")?;
-        let coordinator = processes_of(&site.path("node.toml"), "");
+        let coordinator = processes_of(&site.pool.of_coordinator("node.toml"), "");
         let [executor, coordinator] = [site.pool.left("meson-executor"), coordinator].map(|pids| {
             let peaks = pids.iter().map(|it| meson_procfs::peak_memory(it.as_raw()));
             Some(peaks.flatten().max()? / 1_000_000)

@@ -341,14 +341,6 @@ pub fn processes_of(folder: &Path, part: &str) -> Vec<Pid> {
     all.into_iter().map(|(pid, _)| pid).collect()
 }
 
-/// Sends SIGKILL to all [`processes_of`] a folder.
-pub fn kill_all(folder: &Path) {
-    for pid in processes_of(folder, "") {
-        // The process may have ended already.
-        let _ = kill(pid, Signal::SIGKILL);
-    }
-}
-
 /// Sends SIGKILL.
 pub fn kill_hard(pid: Pid) {
     kill(pid, Signal::SIGKILL).expect("it ran");

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use meson_launcher::http::{Answer, fetch};
 use meson_launcher::machines::Placement;
-use meson_launcher::{Group, config, run};
+use meson_launcher::{Group, config, left, run};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::zookeeper::ZooKeeper;
-use crate::{binaries, free_port, processes_of, programs, wait_for};
+use crate::{binaries, free_port, programs, wait_for};
 
 const READY: Duration = crate::DEADLINE;
 
@@ -297,7 +297,8 @@ impl Pool {
 
     /// Returns the processes of executors and steps on all agents.
     pub fn left(&self, part: &str) -> Vec<Pid> {
-        processes_of(&self.path().join("agents"), part)
+        let found = left::find(&self.path().join("agents"), part);
+        found.into_iter().map(Pid::from_raw).collect()
     }
 
     /// Returns the coordinator's address.
