@@ -31,6 +31,7 @@ mount -t proc proc /new/proc
 mount -t sysfs sys /new/sys
 mount -t cgroup2 groups /new/sys/fs/cgroup
 mount -t devtmpfs dev /new/dev
+mkdir /new/dev/shm
 mount -t tmpfs run /new/run
 ln -s /proc/self/fd /new/dev/fd
 exec switch_root /new /bin/bash "$work/command"
