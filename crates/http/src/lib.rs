@@ -5,6 +5,7 @@
 
 pub mod listener;
 pub mod peer;
+pub mod silence;
 
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;

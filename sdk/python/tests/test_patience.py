@@ -1,6 +1,8 @@
 """mesonctl and the package follow one rule: docs/reference/clients.md. Proxies add faults to a real coordinator."""
 
+import hashlib
 import json
+import os
 import re
 import subprocess
 import threading
@@ -15,7 +17,8 @@ import pytest
 from conftest import program
 
 from meson import MesonError, Run
-from meson._client import patience
+from meson._client import patience, silence
+from meson.client import Client
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -118,11 +121,15 @@ def do(request, run, file, capsys, monkeypatch):
 
 
 def test_both_clients_have_the_same_limits():
-    source = (Path(__file__).parents[3] / "crates/mesonctl/src/api/patience.rs").read_text()
+    files = ["mesonctl/src/api/patience.rs", "http/src/silence/mod.rs"]
+    source = "".join((Path(__file__).parents[3] / "crates" / it).read_text() for it in files)
     found = re.findall(r"const (\w+): \w+ = (?:Duration::from_(\w+)\()?([\d_]+)", source)
     limits = {name: int(number) / (1000 if unit == "millis" else 1) for name, unit, number in found}
     limits["TIMEOUT"] = int(re.search(r"(?s)--timeout.*?default:\s+(\d+)", command("--help").stdout)[1])
-    assert limits == {name: it for name, it in vars(patience).items() if name.isupper() and name != "TYPE_CHECKING"}
+    # A Python client stays with the coordinator that has answered last, and so needs no list of silent ones.
+    del limits["AVOID"]
+    names = {**vars(patience), **vars(silence)}
+    assert limits == {name: it for name, it in names.items() if name.isupper() and name != "TYPE_CHECKING"}
 
 
 def test_wait_outlasts_an_outage(do, proxies):
@@ -159,6 +166,19 @@ def test_frozen_address_is_left_before_the_time_limit(do, proxies):
     # mesonctl gives its optional read of the profile one second, too little to call a coordinator frozen.
     optional = len(proxies[0].times("/profile"))
     assert optional <= 1 and len(proxies[0].times("/v1/")) == 1 + optional
+
+
+def test_upload_leaves_an_address_that_freezes(proxies, tmp_path):
+    def freeze(request):
+        return "freeze" if proxies[0].times("PUT /v1/files") else None
+
+    proxies[0].fault = freeze
+    (tmp_path / "data").write_bytes(content := os.urandom(300_000))
+    digest = f"sha256:{hashlib.sha256(content).hexdigest()}"
+    Client().put_file(digest, tmp_path / "data")
+    assert proxies[1].times("/livez") and len(proxies[1].times("PUT /v1/files")) == 1
+    with Client().open("GET", f"/v1/files/{digest}") as response:
+        assert response.read() == content
 
 
 def test_frozen_address_gets_no_write(do, proxies):

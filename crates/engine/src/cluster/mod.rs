@@ -45,10 +45,12 @@ pub(crate) mod upgrade;
 pub(crate) mod wire;
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
 use meson_core::definition::Replication;
+use meson_core::ids::TaskId;
 use meson_core::residency::Residency;
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
@@ -91,16 +93,17 @@ struct Inner {
 }
 
 impl Cluster {
-    /// Returns the URLs at which executors and clients reach the coordinators. For the executors of a pool, live
-    /// coordinators come first, and among them those of the pool's region. Confined executors get only the addresses of the
-    /// members in their regions, because an advertised address may lead anywhere.
-    pub(crate) fn urls(&self, pool: Option<&str>, residency: &Residency) -> Vec<String> {
+    /// Returns the URLs at which executors and clients reach the coordinators. For the executor of a task in a pool, live
+    /// coordinators come first, and among them those of the pool's region. The task decides the rest of the order, so that
+    /// executors spread. Confined executors get only the addresses of the members in their regions, because an advertised
+    /// address may lead anywhere.
+    pub(crate) fn urls(&self, of: Option<(&TaskId, &str)>, residency: &Residency) -> Vec<String> {
         let mut urls = Vec::new();
         if self.options().follows_members || !residency.is_anywhere() {
             let members = self.consensus().members().borrow().clone();
             let mut members = Vec::from_iter(members);
             members.retain(|(_, it)| residency.allows(&it.region));
-            if let Some(pool) = pool {
+            if let Some((task, pool)) = of {
                 let (own, table, region) = (
                     self.consensus().node_id(),
                     self.peer_table(),
@@ -112,7 +115,8 @@ impl Cluster {
                     } else {
                         table.works(*node)
                     };
-                    (!works, member.region != region)
+                    let lot = BuildHasherDefault::<DefaultHasher>::new().hash_one((task, node));
+                    (!works, member.region != region, lot)
                 });
             }
             urls.extend(members.into_iter().map(|(_, member)| member.http));

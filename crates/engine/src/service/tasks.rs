@@ -32,12 +32,11 @@ impl Engine {
             && let Some(shard) = self.node.shard_at(&ShardKey::run(&task.run))
         {
             // Without an answer, only the order is worse.
-            let read =
-                self.node
-                    .call_unless_lost(&shard, ReadPool { task }, Duration::from_secs(1));
+            let (call, limit) = (ReadPool { task: task.clone() }, Duration::from_secs(1));
+            let read = self.node.call_unless_lost(&shard, call, limit);
             pool = read.await.unwrap_or_default();
         }
-        self.node.urls(Some(&pool), residency)
+        self.node.urls(Some((&task, &pool)), residency)
     }
 
     /// Returns what an attempt may read. `None`: the attempt has ended or does not exist.

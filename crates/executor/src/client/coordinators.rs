@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use meson_http::silence::Silences;
 use meson_protocol::api::ErrorBody;
 use meson_protocol::task::TaskPayload;
 use meson_protocol::token::Secret;
@@ -15,7 +16,7 @@ use crate::client::meter::Meter;
 use crate::client::retry::Retry;
 use crate::failure::TaskFailure;
 
-/// The time limit for a small request.
+/// A small request ends after this time without progress, even if its coordinator answers probes.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for a bundle, including all retries.
 const BUNDLE_WITHIN: Duration = Duration::from_secs(60);
@@ -36,6 +37,8 @@ pub struct Clients {
     /// The clients for the authorities that the last attempt named. They rarely change.
     cluster: Cached,
     store: Cached,
+    /// Lets each attempt avoid the coordinators that an earlier one has found silent.
+    silences: Silences,
 }
 
 impl Clients {
@@ -47,6 +50,7 @@ impl Clients {
             system,
             cluster: Mutex::default(),
             store: Mutex::default(),
+            silences: Silences::default(),
         })
     }
 
@@ -111,6 +115,7 @@ struct Shared {
     urls: Mutex<Arc<[String]>>,
     /// The index of the coordinator that receives the next request first.
     current: AtomicUsize,
+    silences: Silences,
     /// The id of the task.
     task: String,
     token: Secret,
@@ -135,6 +140,7 @@ impl Coordinators {
             meter: Meter::default(),
             urls: Mutex::new(base_urls(&payload.coordinators)),
             current: AtomicUsize::new(0),
+            silences: clients.silences.clone(),
             task: task.to_owned(),
             token: payload.token.clone(),
         });
@@ -194,7 +200,8 @@ impl Coordinators {
     }
 
     /// Sends a request to one coordinator after the other, until one returns a response other than a temporary
-    /// error. Starts with the coordinator that responded last. `limit` is the time for one response with its body.
+    /// error. Starts with the coordinator that responded last, and leaves one that is [silent](meson_http::silence).
+    /// `limit` is the longest time without progress, for the request and for the body of its response.
     pub(crate) async fn request(
         &self,
         limit: Duration,
@@ -202,20 +209,17 @@ impl Coordinators {
     ) -> Result<Response, String> {
         let shared = &*self.0;
         let urls = self.urls();
-        let count = urls.len();
-        let first = shared.current.load(Ordering::Relaxed);
+        let current = shared.current.load(Ordering::Relaxed);
         let mut failure = "the task has no coordinators".to_owned();
         // A coordinator that responds knows the cause, such as a lost store. One that is down must not hide it.
         let mut explanation = None;
-        for index in (0..count).map(|i| (first + i) % count) {
-            let Some(url) = urls.get(index) else {
-                continue;
-            };
+        for index in shared.silences.order(&urls, current) {
+            let url = &urls[index];
             let request = request(&shared.client, url)
                 .bearer_auth(shared.token.expose())
-                .header("X-Meson-Task", &shared.task)
-                .timeout(limit);
-            match request.send().await {
+                .header("X-Meson-Task", &shared.task);
+            let watch = shared.silences.watch(&urls, index).within(limit);
+            match Box::pin(watch.send(request)).await {
                 Ok(response) if !is_temporary(response.status()) => {
                     shared.current.store(index, Ordering::Relaxed);
                     return Ok(response);
@@ -392,6 +396,7 @@ mod tests {
             meter: Meter::default(),
             urls: Mutex::new(base_urls(&["", live, ""].map(server))),
             current: AtomicUsize::new(0),
+            silences: Silences::default(),
             task: "task".to_owned(),
             token: serde_json::from_str(r#""token""#).unwrap(),
         }));

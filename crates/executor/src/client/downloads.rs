@@ -246,7 +246,7 @@ impl Input {
         {
             let range = range(if part.is_piece { part.range.start } else { 0 });
             let request = self.coordinators.store().get(url).header(RANGE, range);
-            response = retry.ask_store(request.timeout(limit)).await?;
+            response = retry.ask_store(request, limit).await?;
         } else if response.status() != StatusCode::PARTIAL_CONTENT {
             return Err(self.refused(response, retry).await);
         }

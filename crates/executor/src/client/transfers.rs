@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use meson_artifacts::Error;
+use meson_http::silence::{Unanswered, Watch};
 use reqwest::{RequestBuilder, Response, StatusCode};
 
 use crate::client::coordinators::{
@@ -13,13 +14,13 @@ use crate::client::coordinators::{
 };
 use crate::client::retry::Retry;
 
-/// A slower request is cancelled and repeated. Several requests share the network.
+/// The slowest rate at which a coordinator reads or writes the store, while its client sees no progress.
 const MIN_BYTES_PER_SECOND: u64 = 128 << 10;
 /// Stores answer some requests with errors like "slow down", also when they work.
 const TRIES_BEFORE_DETOUR: usize = 3;
 pub(crate) const STORE: &str = "the artifact store";
 
-/// Returns the time limit for a request that transfers `bytes`.
+/// Returns the longest time without progress for a request that transfers `bytes`.
 pub(crate) fn time_limit(bytes: u64) -> Duration {
     REQUEST_TIMEOUT * 3 + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }
@@ -103,8 +104,12 @@ impl<'a> TransferRetry<'a> {
     }
 
     /// Sends a signed request. The failure does not contain its URL, which gives access to the store.
-    pub(crate) async fn ask_store(&mut self, request: RequestBuilder) -> Result<Response, Failed> {
-        let sent = request.send().await;
+    pub(crate) async fn ask_store(
+        &mut self,
+        request: RequestBuilder,
+        limit: Duration,
+    ) -> Result<Response, Failed> {
+        let sent = Box::pin(Watch::default().within(limit).send(request)).await;
         let has_succeeded = sent.as_ref().is_ok_and(|it| it.status().is_success());
         self.store_failures += usize::from(!has_succeeded);
         self.is_direct = has_succeeded || !self.store_failures.is_multiple_of(TRIES_BEFORE_DETOUR);
@@ -119,7 +124,8 @@ impl<'a> TransferRetry<'a> {
                     .and_then(|(_, rest)| rest.split_once('<'));
                 format!("{status} {}", code.unwrap_or_default().0)
             }
-            Err(error) => root_cause(&error.without_url()),
+            Err(Unanswered::Failed(error)) => root_cause(&error.without_url()),
+            Err(silent) => silent.to_string(),
         };
         tracing::warn!(failure, "a request to the artifact store failed");
         Err(Failed::Now(format!("{STORE}: {failure}")))

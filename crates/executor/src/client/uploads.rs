@@ -136,7 +136,7 @@ impl Outputs<'_> {
                         request.header(name, value)
                     });
                 return retry
-                    .ask_store(request.timeout(limit).body((object.body)()))
+                    .ask_store(request.body((object.body)()), limit)
                     .await
                     .map(drop);
             }

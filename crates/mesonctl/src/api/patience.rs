@@ -10,8 +10,6 @@ use reqwest::header::{HeaderMap, RETRY_AFTER};
 /// Rounds over all coordinators. The pause grows with each round. A leader election can take that long.
 pub(crate) const ROUNDS: u32 = 4;
 pub(crate) const PAUSE: Duration = Duration::from_millis(250);
-/// A coordinator is frozen if `/livez` takes this long. The time doubles with each round, for slow networks.
-pub(crate) const PROBE: Duration = Duration::from_millis(1_500);
 /// A waiting command gives up after this time without an answer.
 pub(crate) const OUTAGE: Duration = Duration::from_secs(300);
 /// After an outage, executors need this time to send the logs that they have kept.

@@ -6,6 +6,7 @@ In a step, the cluster of that step comes before the current context.
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import re
@@ -20,7 +21,7 @@ from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, Request, build_opener
 
 from . import MesonError
-from ._client import listener, patience
+from ._client import listener, patience, silence
 from ._client.members import HEADER, Members
 from ._client.patience import InDoubtError, OutageError, OutageTimeoutError
 from ._client.proxy import RemoteProxyHandler
@@ -159,7 +160,7 @@ class Client:
     def read(self, response: HTTPResponse, size: int | None = None) -> bytes:
         """Returns the body, or its next `size` bytes. If it is cut, the next request goes to another coordinator."""
         try:
-            data = response.read(size)
+            data = silence.Watch(self._opener, self._urls[0], self._urls).read(response, size)
             if size and not data and response.length:
                 raise ConnectionError("the connection was closed")
             return data
@@ -182,6 +183,7 @@ class Client:
             MesonError: No coordinator answers.
         """
         path = f"{path}?{urlencode(query)}" if query else path
+        body = io.BytesIO(body) if isinstance(body, bytes) and len(body) > silence.LARGE else body
         end, is_first = time.monotonic() + patience.TIMEOUT, True
         in_doubt: set[str] = set()
         while True:
@@ -211,8 +213,8 @@ class Client:
                     headers["Content-Length"] = str(body.seek(0, os.SEEK_END))
                     body.seek(0)
                 try:
-                    request = Request(url + path, body, headers, method=method)
-                    response = self._send_to(url, request, kind, patience.PROBE * 2**round)
+                    data = body if body is None or isinstance(body, bytes) else silence.Upload(body)
+                    response = self._send_to(url, Request(url + path, data, headers, method=method), kind, round)
                     if self._members:
                         self._members.learn(response.headers.get(HEADER))
                         self._urls = self._members.urls()
@@ -256,30 +258,34 @@ class Client:
         # The next request goes to the same coordinator.
         self._urls = sorted(self._urls, key=lambda known: known != url)
 
-    def _send_to(self, url: str, request: Request, kind: patience.Kind, probe: float) -> HTTPResponse:
-        """Sends a request to one coordinator. If there are others, it must answer `/livez` within `probe` seconds."""
+    def _send_to(self, url: str, request: Request, kind: patience.Kind, round: int) -> HTTPResponse:
+        """Sends a request to one coordinator. If no other one may get it afterwards, sends a probe first."""
 
         def send() -> HTTPResponse:
             response: HTTPResponse = self._opener.open(request, timeout=patience.TIMEOUT)
             return response
 
-        def check() -> None:
+        def probe() -> None:
             try:
-                self._opener.open(f"{url}/livez", timeout=probe).close()
+                self._opener.open(f"{url}/livez", timeout=patience.TIMEOUT).close()
             except (OSError, HTTPException) as error:
                 if _is_timeout(error):
                     raise socket.timeout("timed out") from None
 
-        has_others = len(self._urls) > 1
+        watch, may_leave = silence.Watch(self._opener, url, self._urls, round), patience.may_repeat(kind, is_pending=True)
         try:
             if self._checks_listener:
                 listener.check(url)
-            if has_others and not patience.may_repeat(kind, is_pending=True):
-                check()
+            if len(self._urls) > 1 and not may_leave:
+                watch.send(probe)
         except OSError as error:
             raise URLError(error) from None
-        # An upload can fill the network, and so delay the probe.
-        return patience.watched(send, check, probe) if has_others and kind in ("read", "keyed") else send()
+        upload = request.data if isinstance(request.data, silence.Upload) else None
+        try:
+            return watch.send(send, upload) if may_leave else send()
+        finally:
+            if upload:
+                upload.close()
 
     def _unreachable(self, failures: dict[str, Exception]) -> OutageError:
         reasons = "; ".join(f"{url}: {getattr(failure, 'reason', failure)}" for url, failure in failures.items())

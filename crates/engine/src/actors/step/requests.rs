@@ -225,7 +225,7 @@ impl StepActor {
             name_key: hides_names.then(|| node.secret().name_key()),
             worker: self.worker_terms(&spec),
             bundle,
-            coordinators: node.urls(Some(self.state.pool()), &place.residency),
+            coordinators: node.urls(Some((task, self.state.pool())), &place.residency),
             authority: options.authority.borrow().clone(),
             store_authority: store.and_then(|it| it.blobs.authority()),
             token: node

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::Stream;
+use meson_http::silence::{Silences, Watch};
 use meson_protocol::api::{MissingShard, Page};
 use reqwest::header::HeaderMap;
 use reqwest::{Method, RequestBuilder, Response};
@@ -25,6 +26,7 @@ use crate::failure::Failure;
 pub(crate) struct Contact {
     /// Index of the coordinator that answered last, modulo the number of URLs.
     current: usize,
+    silences: Silences,
     /// Before the first answer, the URLs may be wrong, so the command does not wait.
     has_answered: bool,
     /// When a coordinator last failed, after the first answer.
@@ -38,7 +40,7 @@ pub(crate) struct Client {
     http: reqwest::Client,
     target: Target,
     /// URLs of coordinators, without a slash at the end.
-    urls: Vec<String>,
+    urls: Arc<[String]>,
     /// Time limit of a request. A streamed response may take longer while data arrives.
     timeout: Duration,
     /// Whether the first coordinator may use the whole time limit, instead of half of it.
@@ -71,7 +73,7 @@ impl Client {
         Ok(Self {
             http: connection::http(target, timeout)?,
             target: target.clone(),
-            urls,
+            urls: urls.into(),
             timeout,
             is_slow_request: false,
             contact: SharedContact::default(),
@@ -112,7 +114,7 @@ impl Client {
 
     /// Returns the cluster for another program. The coordinator that answered last comes first.
     pub(crate) fn target(&self) -> Target {
-        let mut urls = self.urls.clone();
+        let mut urls = self.urls.to_vec();
         urls.rotate_left(self.contact().current % self.urls.len().max(1));
         Target {
             urls,
@@ -263,7 +265,8 @@ impl Client {
         timeout: Duration,
     ) -> Option<T> {
         let url = format!("{}{path}", self.current_url()?);
-        let response = send_once(&self.target, self.http.get(url).timeout(timeout)).await;
+        let request = self.http.get(url).timeout(timeout);
+        let response = send_once(&self.target, request, Watch::default()).await;
         response.ok()?.json().await.ok()
     }
 

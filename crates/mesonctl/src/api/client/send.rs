@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meson_http::silence::{Unanswered, Watch};
 use meson_protocol::api::{ErrorBody, ErrorDetail};
 use reqwest::{Method, RequestBuilder, Response};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Client;
 use crate::api::connection::{Target, reason};
-use crate::api::patience::{self, Doubt, Kind, PAUSE, PROBE, ROUNDS};
+use crate::api::patience::{self, Doubt, Kind, PAUSE, ROUNDS};
 use crate::api::replies::{self, Reply};
 use crate::failure::Failure;
 
@@ -64,28 +65,27 @@ impl Client {
         let deadline = Instant::now() + self.timeout;
         let left = || deadline.saturating_duration_since(Instant::now());
         let kind = Kind::of(method, path);
-        let first = self.contact().current;
+        let (current, silences) = {
+            let contact = self.contact();
+            (contact.current, contact.silences.clone())
+        };
         let mut replies: BTreeMap<usize, Reply> = BTreeMap::new();
         let mut retry_after: Option<Duration> = None;
         'rounds: for round in 0..ROUNDS {
             if round > 0 {
                 sleep((PAUSE * round).min(left())).await;
             }
-            for turn in 0..self.urls.len() {
+            for (turn, index) in silences.order(&self.urls, current).into_iter().enumerate() {
                 if left().is_zero() {
                     break 'rounds;
                 }
                 let share = time_for_one(left(), self.urls.len() - 1 - turn);
-                let probe = (PROBE * 2_u32.pow(round)).min(share);
-                let end = if self.is_slow_request || !kind.may_repeat(Doubt::Pending) {
-                    deadline
-                } else {
-                    Instant::now() + share
-                };
-                let index = (first + turn) % self.urls.len();
-                let url = &self.urls[index];
+                let turn_end = Instant::now() + share;
+                let (url, watch) = (&self.urls[index], silences.watch(&self.urls, index));
                 let request = build(self.http.request(method.clone(), format!("{url}{path}")));
-                let miss = match self.send_to(url, request, kind, probe, end).await {
+                let watch = watch.in_round(round);
+                let sent = self.send_to(url, request, kind, watch, [turn_end, deadline]);
+                let miss = match sent.await {
                     Ok(response) => {
                         if let Some(members) = &self.target.members {
                             members.learn(&response);
@@ -137,44 +137,29 @@ impl Client {
         contact.has_answered |= matches!(reply, Reply::Unavailable(_, it) if it.code != NOT_MESON);
     }
 
-    /// Sends the request to one coordinator, and waits until `end` unless that coordinator is frozen.
+    /// Sends the request to one coordinator, and waits for the end of its turn, or for the deadline if no other one may get the request.
     async fn send_to(
         &self,
         url: &str,
         request: RequestBuilder,
         kind: Kind,
-        probe: Duration,
-        end: Instant,
+        mut watch: Watch,
+        [turn_end, deadline]: [Instant; 2],
     ) -> Result<Response, SendError> {
-        let start = Instant::now();
-        if !kind.may_repeat(Doubt::Pending) && self.is_frozen(url, probe).await {
-            return Err(SendError::next(Reply::Silent(probe), None));
-        }
-        let frozen = async {
-            loop {
-                sleep(probe).await;
-                // An upload can fill the network, and so delay the probe.
-                if matches!(kind, Kind::Read | Kind::Keyed) && self.is_frozen(url, probe).await {
-                    break;
-                }
+        let (start, may_leave) = (Instant::now(), kind.may_repeat(Doubt::Pending));
+        let silent = |doubt| SendError::next(Reply::Silent(start.elapsed()), doubt);
+        if !may_leave && self.urls.len() > 1 {
+            let probe = std::mem::take(&mut watch).send(self.http.get(format!("{url}/livez")));
+            if let Err(_) | Ok(Err(Unanswered::Silent(_))) = timeout_at(turn_end, probe).await {
+                return Err(silent(None));
             }
+        }
+        let end = match may_leave && !self.is_slow_request {
+            true => turn_end,
+            false => deadline,
         };
-        tokio::select! {
-            biased;
-            _ = timeout_at(end, frozen) => {
-                Err(SendError::next(Reply::Silent(start.elapsed()), Some(Doubt::Pending)))
-            }
-            sent = Box::pin(send_once(&self.target, request)) => sent,
-        }
-    }
-
-    /// Returns whether a coordinator does not even answer a probe, and the client has another one.
-    async fn is_frozen(&self, url: &str, limit: Duration) -> bool {
-        if self.urls.len() == 1 {
-            return false;
-        }
-        let probe = self.http.get(format!("{url}/livez")).send();
-        timeout(limit, probe).await.is_err()
+        let sent = timeout_at(end, Box::pin(send_once(&self.target, request, watch))).await;
+        sent.unwrap_or_else(|_| Err(silent(Some(Doubt::Pending))))
     }
 }
 
@@ -249,15 +234,19 @@ fn time_for_one(left: Duration, others: usize) -> Duration {
 pub(super) async fn send_once(
     target: &Target,
     request: RequestBuilder,
+    watch: Watch,
 ) -> Result<Response, SendError> {
     // The port can change its user while a command waits for a run.
     if let Some(error) = target.check_listener().map_err(SendError::lasting)? {
         return Err(SendError::next(Reply::NoResponse(error.to_string()), None));
     }
-    let response = match request.send().await {
+    let response = match watch.send(request).await {
         Ok(response) if response.status().is_success() => return Ok(response),
         Ok(response) => response,
-        Err(error) => {
+        Err(Unanswered::Silent(time)) => {
+            return Err(SendError::next(Reply::Silent(time), Some(Doubt::Pending)));
+        }
+        Err(Unanswered::Failed(error)) => {
             let doubt = match (error.is_connect(), error.is_timeout()) {
                 (true, _) => None,
                 (false, true) => Some(Doubt::Pending),

@@ -108,7 +108,7 @@ class _Task:
             offset, rest = size - _MAX_BYTES, b""
         while offset < size:
             with client.open("GET", f"{self._logs}/{stream}", {"offset": offset}) as response:
-                *lines, rest = (rest + response.read()).split(b"\n")
+                *lines, rest = (rest + client.read(response)).split(b"\n")
                 offset, before = int(response.headers["Meson-Next-Offset"]), offset
             if offset <= before:
                 return

@@ -12,7 +12,7 @@ def blocks(client: Client, task: str, stream: str) -> Iterator[bytes]:
     offset, before = 0, -1
     while offset != before:
         with client.open("GET", path("tasks", task, "logs", stream), {"offset": offset}) as response:
-            yield response.read()
+            yield client.read(response)
             offset, before = int(response.headers["Meson-Next-Offset"]), offset
 
 

@@ -7,15 +7,11 @@ from __future__ import annotations
 
 import random
 import re
-from queue import Empty, SimpleQueue
-from threading import Thread
 
 from .. import MesonError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from http.client import HTTPResponse
     from typing import Literal
 
     Kind = Literal["read", "upload", "keyed", "setting", "action"]
@@ -25,8 +21,6 @@ TIMEOUT = 30
 # Rounds over all coordinators. The pause grows with each round. A leader election can take that long.
 ROUNDS = 4
 PAUSE = 0.25
-# A coordinator is frozen if `/livez` takes this long. The time doubles with each round, for slow networks.
-PROBE = 1.5
 # A waiting call gives up after this time without an answer.
 OUTAGE = 300
 # After an outage, executors need this time to send the logs that they have kept.
@@ -71,29 +65,3 @@ def with_jitter(pause: float) -> float:
     """Adds up to a half, so that clients do not return together."""
     # The global generator belongs to the user, who may have seeded it.
     return pause * random.SystemRandom().uniform(1, 1.5)
-
-
-def watched(send: Callable[[], HTTPResponse], check: Callable[[], None], interval: float) -> HTTPResponse:
-    """Returns the result of `send`. Until then, calls `check` at an interval, which ends the wait if it raises."""
-    results: SimpleQueue[HTTPResponse | Exception] = SimpleQueue()
-
-    def work() -> None:
-        try:
-            results.put(send())
-        except Exception as error:
-            results.put(error)
-
-    try:
-        Thread(target=work, daemon=True).start()
-    except RuntimeError:
-        # Python may refuse new threads while it exits.
-        work()
-    while True:
-        try:
-            result = results.get(timeout=interval)
-        except Empty:
-            check()
-            continue
-        if isinstance(result, Exception):
-            raise result
-        return result
