@@ -92,6 +92,9 @@ fn answer(d: &mut Draft<'_>, subject: Subject, answer: Answer) -> Result<(), Err
         Answer::GoneHolders(gone) => limits::release(d, name, gone),
         Answer::PreviousEnd(end) => notifications::review(d, name, Some(end)),
         Answer::Notified(result) => notifications::delivered(d, name, result),
-        Answer::Started(receipt, problem) => outbox::delivered(d, subject, receipt, problem),
+        Answer::Started(receipt, problem) => {
+            schedules::delivered(d, &subject)?;
+            outbox::delivered(d, subject, receipt, problem)
+        }
     }
 }

@@ -13,7 +13,11 @@ use super::workflows::WorkflowEntry;
 use super::{Entry, Error, Kind, Question, Subject};
 use crate::definition::{Definition, ParamType};
 use crate::owner::Owner;
+use crate::trigger::{CAUSE, depth};
 use crate::units::Timestamp;
+
+/// Maximum number of triggered runs in a row. A longer chain is taken for a circle.
+pub const MAX_DEPTH: u32 = 32;
 
 /// Runs of one version of a workflow. The name of the entry begins with the workflow and a slash.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -55,7 +59,22 @@ pub enum Occasion {
     },
 }
 
+pub(super) fn circle(cause: &str) -> String {
+    format!(
+        "cannot start a run for {cause}: triggers have started {MAX_DEPTH} runs in a row; \
+         remove a trigger from this circle of workflows"
+    )
+}
+
 impl Occasion {
+    /// Returns why the run must not start, if it would make a chain of triggers too long.
+    pub fn circle(&self) -> Option<String> {
+        match self {
+            Self::Event { tags, .. } if depth(tags) > MAX_DEPTH => Some(circle(tags.get(CAUSE)?)),
+            _ => None,
+        }
+    }
+
     /// Returns the parameters for a run of this definition, or why they are unknown.
     pub fn params(&self, definition: &Definition) -> Result<BTreeMap<String, Value>, String> {
         let values = match self {
@@ -64,7 +83,7 @@ impl Occasion {
                 ..
             } => values,
             Self::Event { tags, .. } if !definition.params.is_empty() => {
-                let cause = tags.get(crate::trigger::CAUSE).map_or("", String::as_str);
+                let cause = tags.get(CAUSE).map_or("", String::as_str);
                 return Err(format!(
                     "cannot start a run for {cause}: its values are deleted; start the run with `mesonctl run`"
                 ));

@@ -124,6 +124,17 @@ pub struct RunHeader {
     /// Lets a later run find the steps whose code is unchanged. Needs cluster version 4.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub code: RunCode,
+    /// If set, the run fails instead of starting. Needs cluster version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<Box<Refusal>>,
+}
+
+/// Why the cluster has not accepted the run of a schedule, a trigger or a backfill.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    pub reason: String,
+    /// The header lacks the parameters, so no retry can start the run.
+    pub is_final: bool,
 }
 
 impl RunHeader {
@@ -161,6 +172,7 @@ impl RunHeader {
             due_at: None,
             started_by: None,
             max_runs: None,
+            refusal: None,
             breakpoints: Vec::new(),
             dates_children: false,
             signals_before: BTreeMap::new(),

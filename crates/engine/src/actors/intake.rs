@@ -3,11 +3,13 @@
 //! Child runs always pass: their parents could not end without them. So does a run for which its schedule has cancelled the
 //! previous one.
 
+use meson_core::definition::Definition;
 use meson_core::ids::RunId;
 use meson_core::run::RunHeader;
 
 use super::ActorLeader;
 use super::load::Counted;
+use crate::admission::refused;
 use crate::foundation::error::{EngineError, Overload};
 
 impl ActorLeader {
@@ -40,11 +42,18 @@ impl ActorLeader {
         if reader.is_active(run)? || after.is_some_and(|after| retries > after) {
             return Ok(());
         }
-        let room = self.require_room("retry the run", &reader.existing_header(run)?);
-        if room.is_err() {
+        let header = reader.existing_header(run)?;
+        if let Err(error) = self.require_room("retry the run", &header) {
             self.node.metrics().runs_refused.inc();
+            return Err(error);
         }
-        room
+        if retries > 0 || header.refusal.is_none() {
+            return Ok(());
+        }
+        let plan = reader.plan(&header, self.node.definitions())?;
+        drop(reader);
+        let definition = Definition::clone(plan.definition());
+        Box::pin(refused::admit(&self.node, header, definition)).await
     }
 
     fn require_room(&self, action: &'static str, header: &RunHeader) -> Result<(), EngineError> {

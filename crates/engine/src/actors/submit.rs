@@ -40,18 +40,28 @@ async fn create(node: &ActorNode, submission: Submission) -> Result<RunId, Engin
     run.learn(node).await;
     for _ in 0..ID_ATTEMPTS {
         run.place(node).await?;
-        let call = CreateRun {
-            header: Box::new(run.header.clone()),
-            definition: run.definition.clone(),
-            generation,
-            is_replacement,
-        };
-        match node.ask(&ShardKey::run(&run.header.id), call).await {
+        match commit(node, &run, generation, is_replacement).await {
             Err(error) if error.code() == "run_exists" && is_generated => run.draw_id(node)?,
             created => return created.map(|()| run.header.id),
         }
     }
     Err(EngineError::RunExists { run: run.header.id })
+}
+
+/// Waits until the leader of its shard has stored a run. The last two arguments are those of [`Submission`].
+pub(crate) async fn commit(
+    node: &ActorNode,
+    run: &NewRun,
+    generation: Option<usize>,
+    is_replacement: bool,
+) -> Result<(), EngineError> {
+    let call = CreateRun {
+        header: Box::new(run.header.clone()),
+        definition: run.definition.clone(),
+        generation,
+        is_replacement,
+    };
+    node.ask(&ShardKey::run(&run.header.id), call).await
 }
 
 shard_call! {

@@ -81,7 +81,7 @@ pub(crate) async fn accept(
 }
 
 /// Checks a definition. Returns it as bytes, with their digest, and as a plan. The plan is cached.
-fn validate(
+pub(super) fn validate(
     node: &Cluster,
     definition: Definition,
 ) -> Result<(Bytes, String, Arc<Plan>), EngineError> {

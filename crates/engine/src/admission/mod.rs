@@ -8,9 +8,11 @@
 //! | [`NewRun::place`] | the leader of the bundle; that of the topology, for the first confined run of a group; a second store for a global run | fails |
 //!
 //! `actors::submit` calls the stages, and then waits until the leader of the run's shard has committed the header.
+//! [`refused`] describes the run that stands for a refused start.
 
 mod definition;
 pub(crate) mod dynamic;
+pub(crate) mod refused;
 pub(crate) mod residency;
 mod stages;
 mod submission;

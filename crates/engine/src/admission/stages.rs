@@ -1,5 +1,6 @@
 //! The stages from a submission to the header of a run.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use meson_core::run::{Plan, RunHeader};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 
+use super::definition::validate;
 use super::residency::{self, rejected};
 use super::{Submission, accept};
 use crate::catalog::bundles::Claim;
@@ -38,18 +40,32 @@ pub(crate) struct NewRun {
 }
 
 impl NewRun {
-    /// Checks the definition and the parameters, and begins the header.
+    /// Checks the definition and the parameters, and begins the header. A submission with a refusal needs only a valid definition.
     pub(crate) async fn check(node: &Cluster, mut new: Submission) -> Result<Self, EngineError> {
         let owner = new.owner.unwrap_or_else(|| new.definition.owner.clone());
         new.definition.remove_callees();
         // A called workflow has the residency of its caller already.
-        if new.parent.is_none() {
-            residency::confine(node, &mut new.definition, &owner)?;
-        }
-        let (bytes, digest, plan) = accept(node, new.definition).await?;
+        let confined = match new.parent {
+            Some(_) => Ok(()),
+            None => residency::confine(node, &mut new.definition, &owner),
+        };
+        let (bytes, digest, plan) = match new.refusal {
+            Some(_) => validate(node, new.definition)?,
+            None => {
+                confined?;
+                accept(node, new.definition).await?
+            }
+        };
         let definition = plan.definition();
         node.require(definition.needs()).await?;
-        let params = bind(definition, new.params).map_err(|it| bad_params(definition, it))?;
+        let params = match (bind(definition, new.params), &mut new.refusal) {
+            (Ok(params), _) => params,
+            (Err(error), None) => return Err(bad_params(definition, error)),
+            (Err(_), Some(refusal)) => {
+                refusal.is_final = true;
+                BTreeMap::new()
+            }
+        };
         if new.from.is_none() || node.require(ClusterVersion::OBSERVED_READS).await.is_err() {
             new.code.values_mut().for_each(|it| it.modules = None);
         }
@@ -68,6 +84,7 @@ impl NewRun {
             tags: new.tags,
             scheduled_at: new.scheduled_at,
             started_by: new.started_by,
+            refusal: new.refusal,
             // Runs that are not of a registered workflow start at once.
             max_runs: new.version.and(definition.automation.max_runs),
             breakpoints: breakpoints(&plan, &new.pause_before)?,
@@ -103,11 +120,16 @@ impl NewRun {
         }
     }
 
-    /// Dates the run, confines the shards of its id, keeps its bundle, and makes the second copies of its files.
-    pub(crate) async fn place(&mut self, node: &Node) -> Result<(), EngineError> {
+    pub(super) fn date(&mut self, node: &Cluster) {
         let (header, definition) = (&mut self.header, self.plan.definition());
         header.created_at = node.now();
         header.due_at = header.version.and(deadline(header, &definition.automation));
+    }
+
+    /// Dates the run, confines the shards of its id, keeps its bundle, and makes the second copies of its files.
+    pub(crate) async fn place(&mut self, node: &Node) -> Result<(), EngineError> {
+        self.date(node);
+        let (header, definition) = (&self.header, self.plan.definition());
         residency::admit(node, definition, &header.id).await?;
         if let Some(bundle) = &header.bundle {
             let claim = match header.parent.is_some() || header.version.is_some() {

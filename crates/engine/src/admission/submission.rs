@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use meson_core::definition::Definition;
 use meson_core::ids::{RunId, TaskId};
 use meson_core::owner::Owner;
+use meson_core::run::record::Refusal;
 use meson_core::run::{Origin, RunCode};
 use meson_core::units::Timestamp;
 use serde_json::Value;
@@ -40,6 +41,8 @@ pub(crate) struct Submission {
     /// The run whose work it takes over.
     pub(crate) from: Option<Box<Origin>>,
     pub(crate) code: RunCode,
+    /// Set if the run only records that the cluster has refused this submission.
+    pub(crate) refusal: Option<Box<Refusal>>,
 }
 
 impl Submission {
@@ -62,6 +65,7 @@ impl Submission {
             pause_before: Vec::new(),
             from: None,
             code: RunCode::new(),
+            refusal: None,
         }
     }
 }

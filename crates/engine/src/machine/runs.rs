@@ -139,6 +139,7 @@ fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
         max_runs: _,
         dates_children: _,
         signals_before: _,
+        refusal: _,
     } = stored;
     *id == again.id
         && *workflow == again.workflow

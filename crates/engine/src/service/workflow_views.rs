@@ -93,10 +93,10 @@ pub(super) fn workflow_view(stored: Stored<WorkflowEntry>) -> WorkflowView {
     }
 }
 
-/// If a run of the workflow waits for room, makes that its problem.
+/// If a run of the workflow waits in the outbox, makes that its problem.
 fn with_refusal(leader: &ActorLeader, mut view: WorkflowView) -> WorkflowView {
     if let Some(reason) = leader.node.refusals().of(leader.shard.id(), &view.name) {
-        view.problem = Some(format!("a run waits for room: {reason}"));
+        view.problem = Some(reason);
     }
     view
 }

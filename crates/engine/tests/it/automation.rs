@@ -259,7 +259,13 @@ async fn circle_through_artifacts_ends() {
     let problem = site.problem("refresh").await;
     assert!(problem.contains("circle"), "{problem}");
     let runs = site.runs("train").await.len() + site.runs("refresh").await.len();
-    assert_eq!(runs, 1 + 32);
+    // The last one is refused.
+    assert_eq!(runs, 1 + 32 + 1);
+    let refused = site.runs("refresh").await.remove(0).id;
+    assert_eq!(site.world.ended(&refused).await.state, "failed");
+    let refused = site.world.engine.run(&refused).await.unwrap().run;
+    assert!(refused.error.unwrap().contains("circle"));
+    assert_eq!(refused.steps[0].attempts, 0);
     site.world.close().await;
 }
 

@@ -131,7 +131,8 @@ impl HttpBody for Incoming {
             return Poll::Ready(frame.map(|it| it.map_err(Into::into)));
         }
         let silence = waiting.get_or_insert_with(|| {
-            let (watch, client, is_large) = (this.watch.clone(), this.client.clone(), this.is_large);
+            let (watch, client, is_large) =
+                (this.watch.clone(), this.client.clone(), this.is_large);
             Box::pin(async move { watch.silence(&client, &Progress::new(), is_large).await })
         });
         let error = ready!(silence.as_mut().poll(context));

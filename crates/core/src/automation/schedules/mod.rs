@@ -14,13 +14,15 @@ pub use self::progress::{Due, Omission, Progress};
 use super::outbox::{self, Occasion, Start, Starts};
 use super::state::Draft;
 use super::workflows::WorkflowEntry;
-use super::{Error, Kind, Question};
+use super::{Error, Kind, Question, Subject};
 use crate::schedule::{Overlap, Timetable};
 use crate::units::{Duration, Timestamp};
 use crate::version::ClusterVersion;
 
 /// The value of `started_by` for runs of a schedule.
 pub const BY_SCHEDULE: &str = "schedule";
+/// Follows the workflow in the name of its schedule's entry in the outbox.
+const UNSENT: &str = "/schedule";
 /// How often a workflow checks whether the runs that it waits for have ended.
 const CHECK_RUNS: Duration = Duration::from_secs(1);
 
@@ -34,7 +36,7 @@ pub(super) fn advance(
         return Ok(());
     };
     // A run in the outbox is not active yet, and has not ended.
-    let unsent = format!("{name}/schedule");
+    let unsent = format!("{name}{UNSENT}");
     if workflow.paused.is_some() {
         return Ok(());
     }
@@ -108,6 +110,25 @@ pub(super) fn advance(
         outbox::send(d, &unsent, &workflow, runs)?;
     }
     d.put(name, &workflow)
+}
+
+/// Handles the times that have passed while the previous run waited in the outbox. They do not overlap that run.
+pub(super) fn delivered(d: &mut Draft<'_>, entry: &Subject) -> Result<(), Error> {
+    let name = entry.name.strip_suffix(UNSENT);
+    let Some(name) = name.filter(|_| entry.kind == Kind::Outbox) else {
+        return Ok(());
+    };
+    let is_scheduled = |it: &Start| matches!(it.occasion, Occasion::Schedule { .. });
+    let starts = d.get::<Starts>(&entry.name)?;
+    if starts.is_some_and(|it| it.runs.iter().any(is_scheduled))
+        && let Some(mut workflow) = d.get::<WorkflowEntry>(name)?
+        && let (Some(schedule), None) = (&workflow.automation.schedule, &workflow.paused)
+        && let Ok(timetable) = Timetable::new(&schedule.times)
+    {
+        schedule.keep_latest(&timetable, &mut workflow.progress, d.now, seed(name));
+        d.put(name, &workflow)?;
+    }
+    Ok(())
 }
 
 /// Returns whether the workflow has moved to another region since these runs were decided.

@@ -33,15 +33,14 @@ pub struct Progress {
 
 impl Progress {
     /// Continues after a deployment at `now`. Other times begin now. Times that wait keep their place if the
-    /// new schedule has a queue, and are omitted otherwise.
+    /// new schedule has a queue or is the same, and are omitted otherwise.
     pub fn deploy(&mut self, before: Option<&Schedule>, after: Option<&Schedule>, now: Timestamp) {
         if before.map(|it| &it.times) != after.map(|it| &it.times) {
             self.until = now;
             self.omitted = None;
         }
-        if after.is_none_or(|it| it.overlap != Overlap::Queue)
-            && let Some(last) = std::mem::take(&mut self.queue).pop()
-        {
+        let keeps = after.is_some_and(|it| it.overlap == Overlap::Queue) || before == after;
+        if !keeps && let Some(last) = std::mem::take(&mut self.queue).pop() {
             self.omitted = Some((last, Omission::Overlap));
         }
     }
@@ -117,14 +116,7 @@ impl Schedule {
         seed: u64,
         is_running: bool,
     ) -> Due {
-        let mut due = self.skip_missed(timetable, progress, now, seed);
-        while due.len() < BATCH
-            && let Some(next) = timetable.next(progress.until)
-            && next.after(self.delay(next, seed)) <= now
-        {
-            progress.until = next;
-            due.push(next);
-        }
+        let mut due = self.take_due(timetable, progress, now, seed);
         let omit = |progress: &mut Progress, times: &[Timestamp]| {
             if let Some(last) = times.last() {
                 progress.omitted = Some((*last, Omission::Overlap));
@@ -134,6 +126,9 @@ impl Schedule {
         match self.overlap {
             Overlap::Allow => decision.start = due,
             Overlap::Skip | Overlap::Cancel => {
+                if !is_running {
+                    due.splice(..0, progress.queue.drain(..));
+                }
                 let start = due.pop().filter(|latest| {
                     let starts = !is_running || self.overlap == Overlap::Cancel;
                     if !starts {
@@ -162,6 +157,52 @@ impl Schedule {
             progress.last = Some(*last);
         }
         decision
+    }
+
+    /// Lets the latest due time wait for the previous run, because that has only begun `now`.
+    pub fn keep_latest(
+        &self,
+        timetable: &Timetable,
+        progress: &mut Progress,
+        now: Timestamp,
+        seed: u64,
+    ) {
+        // The other settings start the latest time anyway.
+        if self.overlap != Overlap::Skip {
+            return;
+        }
+        progress.pass_moved_time(timetable);
+        let mut due = self.take_due(timetable, progress, now, seed);
+        if let Some(latest) = due.pop() {
+            let omitted = due.pop().or(progress.queue.pop());
+            progress.omitted = omitted
+                .map(|it| (it, Omission::Outage))
+                .or(progress.omitted);
+            progress.queue = vec![latest];
+        }
+    }
+
+    /// Returns the next due times, and moves the progress behind them.
+    fn take_due(
+        &self,
+        timetable: &Timetable,
+        progress: &mut Progress,
+        now: Timestamp,
+        seed: u64,
+    ) -> Vec<Timestamp> {
+        let mut due = self.skip_missed(timetable, progress, now, seed);
+        while (due.len() < BATCH || matches!(self.overlap, Overlap::Skip | Overlap::Cancel))
+            && let Some(next) = timetable.next(progress.until)
+            && next.after(self.delay(next, seed)) <= now
+        {
+            progress.until = next;
+            due.push(next);
+            // Only the last two count, for the run and for the last omission.
+            if due.len() > BATCH {
+                due.drain(..BATCH - 1);
+            }
+        }
+        due
     }
 
     /// Passes over nominal times that are older than `catchup`. Without `catchup`, returns the latest

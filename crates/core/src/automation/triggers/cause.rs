@@ -6,16 +6,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::automation::news::{News, NewsEvent, Source};
-use crate::automation::outbox::{self, Occasion, Start};
+use crate::automation::outbox::{self, MAX_DEPTH, Occasion, Start};
 use crate::automation::state::Draft;
 use crate::automation::workflows::WorkflowEntry;
 use crate::automation::{Entry, Error, Kind, Question};
 use crate::owner::{Owner, Owners};
 use crate::run::MAX_TAG_BYTES;
 use crate::trigger::{CAUSE, DEPTH, Trigger};
-
-/// Maximum number of triggered runs in a row. A longer chain is taken for a circle.
-pub const MAX_DEPTH: u32 = 32;
+use crate::version::ClusterVersion;
 
 /// An event that matches a trigger. The name is the workflow, and the shard and number of the news.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,12 +115,10 @@ pub(in crate::automation) fn conclude(
     }
     let object = cause.object();
     let depth = facts.source.and_then(|it| it.depth).unwrap_or(0);
-    if depth >= MAX_DEPTH {
-        let problem = format!(
-            "cannot start a run for {object}: triggers have started {MAX_DEPTH} runs in a row; \
-             remove a trigger from this circle of workflows"
-        );
-        return outbox::report(d, workflow_of(name), Some(problem));
+    // The next run is refused. Its failure must not continue the circle.
+    let refused_runs = u32::from(d.state.version >= ClusterVersion::REFUSED_RUNS);
+    if depth >= MAX_DEPTH + refused_runs {
+        return outbox::report(d, workflow_of(name), Some(outbox::circle(&object)));
     }
     let mut tags = BTreeMap::from([(CAUSE.to_owned(), object)]);
     tags.extend((depth > 0).then(|| (DEPTH.to_owned(), (depth + 1).to_string())));

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::cause::{Cause, EventFacts, MAX_DEPTH};
+pub use self::cause::{Cause, EventFacts};
 pub(super) use self::cause::{conclude, examine};
 use super::news::{News, NewsEvent, NewsPage};
 use super::state::Draft;

@@ -11,16 +11,27 @@ use crate::run::limits;
 use crate::run::record::{KillReason, PartialRetry, Record, RunState, RunStatus, Todo, Work};
 use crate::run::records::Records;
 use crate::run::selection::Selection;
+use crate::run::state;
 
 /// Maximum number of outdated [`Todo`] records that one transition deletes.
 const CLEARED: usize = 64;
 
 impl Transition<'_> {
     pub(super) fn start(&mut self, status: &RunStatus) {
-        if status.started_at.is_none() && status.state == RunState::Running {
-            self.emit(RunEvent::RunStarted { at: self.now });
-            self.queue.push_back(Task::Enter(self.plan.root()));
+        if !status.is_new() {
+            return;
         }
+        let header = state::header(&self.records);
+        let refusal = header.as_ref().and_then(|it| it.refusal.as_ref());
+        if let Some(reason) = refusal.map(|it| it.reason.clone()) {
+            return self.emit(RunEvent::RunEnded {
+                state: RunState::Failed,
+                error: Some(reason),
+                at: self.now,
+            });
+        }
+        self.emit(RunEvent::RunStarted { at: self.now });
+        self.queue.push_back(Task::Enter(self.plan.root()));
     }
 
     pub(super) fn proceed(&mut self, status: &RunStatus) {
@@ -256,7 +267,7 @@ impl Transition<'_> {
     /// Enters the flow after a retry.
     fn enter_again(&mut self, status: &RunStatus) {
         if status.started_at.is_none() {
-            // The run was cancelled while it was queued.
+            // The run was refused, or cancelled while it was queued.
             self.emit(RunEvent::RunStarted { at: self.now });
         }
         self.queue.push_back(Task::Enter(self.plan.root()));

@@ -44,6 +44,49 @@ fn deployment_remembers_where_earlier_runs_are() {
     assert_eq!(places, [("us", 3_000), ("eu", 4_000)]);
 }
 
+/// Returns the seconds after the start for which runs have started.
+fn started(shard: &Shard) -> Vec<u64> {
+    let times = shard
+        .runs("w")
+        .into_iter()
+        .map(|it| it.parse::<Timestamp>());
+    times.map(|it| it.unwrap().since(START).0 / 1_000).collect()
+}
+
+#[test]
+fn latest_time_of_an_outage_follows_the_late_run() {
+    for outage in [35, 65, 3_605] {
+        let mut shard = Shard::new(ClusterVersion::NEWEST);
+        shard.deploy("w", "", every(10, Overlap::Skip));
+        shard.is_region_lost = true;
+        shard.wait(Duration::from_secs(outage));
+        shard.is_region_lost = false;
+        shard.wait(Duration::from_secs(2));
+        assert_eq!(started(&shard), [10], "the runs must not overlap");
+        shard.restart(false);
+        shard.started.values_mut().for_each(|it| *it = false);
+        shard.wait(SECOND);
+        assert_eq!(started(&shard), [10, outage - 5]);
+        // That run is active at the next time.
+        shard.wait(Duration::from_secs(4));
+        shard.started.values_mut().for_each(|it| *it = false);
+        shard.wait(Duration::from_secs(9));
+        assert_eq!(started(&shard), [10, outage - 5, outage + 15]);
+    }
+}
+
+#[test]
+fn latest_of_many_missed_times_runs() {
+    for overlap in [Overlap::Skip, Overlap::Cancel] {
+        let mut shard = Shard::new(ClusterVersion::NEWEST);
+        shard.deploy("w", "", every(1, overlap));
+        shard.now = shard.now.after(Duration::from_secs(500));
+        shard.restart(false);
+        shard.settle();
+        assert_eq!(started(&shard), [500]);
+    }
+}
+
 /// Two zones stand for the old and the new rules of one zone.
 #[test]
 fn releases_with_other_zone_rules_start_one_run_a_day() {

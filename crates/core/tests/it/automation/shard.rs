@@ -61,6 +61,8 @@ pub(super) struct Shard {
     /// The id and time of each attempt to send a notification.
     pub(super) notified: Vec<(String, Timestamp)>,
     pub(super) target_fails: bool,
+    /// Whether the shards of the runs do not answer.
+    pub(super) is_region_lost: bool,
     pub(super) previous_end: Option<(Timestamp, RunState)>,
     timers: BTreeMap<Subject, Timestamp>,
     questions: VecDeque<(Subject, Question)>,
@@ -77,6 +79,7 @@ impl Shard {
             started: BTreeMap::new(),
             notified: Vec::new(),
             target_fails: false,
+            is_region_lost: false,
             previous_end: None,
             timers: BTreeMap::new(),
             questions: VecDeque::new(),
@@ -156,7 +159,11 @@ impl Shard {
             return true;
         }
         let newest = self.news.len() as u64;
-        let is_ready = |(_, question): &(_, Question)| !matches!(question, Question::News(_, after) if *after == newest);
+        let is_ready = |(_, question): &(_, Question)| match question {
+            Question::News(_, after) => *after != newest,
+            Question::Start(..) | Question::ActiveRuns(_) => !self.is_region_lost,
+            _ => true,
+        };
         let ready = self.questions.iter().position(is_ready);
         let Some((subject, question)) = ready.and_then(|index| self.questions.remove(index)) else {
             return false;

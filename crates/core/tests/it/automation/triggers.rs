@@ -1,5 +1,5 @@
 use meson_core::automation::news::NewsEvent;
-use meson_core::automation::triggers::MAX_DEPTH;
+use meson_core::automation::outbox::MAX_DEPTH;
 use meson_core::automation::workflows::WorkflowChange;
 use meson_core::definition::Automation;
 use meson_core::owner::OwnerSettings;

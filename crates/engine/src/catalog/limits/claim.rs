@@ -45,6 +45,10 @@ impl Claim {
     /// Returns what a run takes. `None`: its workflow has no limit. Runs start in the order in which
     /// they were submitted or retried, so `now` only counts for a retried run.
     pub(crate) fn of_run(header: &RunHeader, retries: u32, now: Timestamp) -> Option<Self> {
+        // A refused run fails without a slot.
+        if retries == 0 && header.refusal.is_some() {
+            return None;
+        }
         let since = if retries == 0 { header.created_at } else { now };
         Some(Self {
             // A name with a slash cannot be the name of a limit in a workflow file.

@@ -289,7 +289,8 @@ impl<'l> Driver<'l> {
                 self.agenda.release(subject);
             }
             (Origin::Subject(subject), Err(error)) => {
-                self.note_refusal(&subject, error.overload().map(|_| error.to_string()));
+                let room = error.overload().map_or("", |_| " for room");
+                self.note_refusal(&subject, Some(format!("a run waits{room}: {error}")));
                 let now = self.leader.node.now();
                 if error.overload().is_none() {
                     warn!(kind = ?subject.kind, entry = subject.name, %error, "automation failed, trying again");

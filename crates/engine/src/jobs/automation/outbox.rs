@@ -1,14 +1,15 @@
-//! Starts the runs of an entry in the outbox.
+//! Starts the runs of an entry in the outbox. A start that the cluster refuses becomes a failed run.
 
 use futures::future::join_all;
 use meson_core::automation::outbox::{Occasion, Start, Starts};
+use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use tracing::warn;
 
 use super::schedules::Registered;
-use crate::actors::submit::submit;
+use crate::actors::submit::{commit, submit};
 use crate::actors::{ActorLeader, ActorNode, control};
-use crate::admission::Submission;
+use crate::admission::{Submission, refused};
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::runs::ids::{generation, keyed_run_id};
 use crate::runs::summary;
@@ -26,10 +27,13 @@ pub(super) async fn start(
         owner,
         runs,
     } = starts;
-    let Some(workflow) = Registered::read(leader, name, Some(*version)).await? else {
-        return Ok(Some(format!(
-            "cannot start a run: version {version} is deleted"
-        )));
+    let workflow = match Registered::read(leader, name, Some(*version)).await? {
+        // Later deployments have replaced the version.
+        None => Registered::read(leader, name, None).await?,
+        found => found,
+    };
+    let Some(workflow) = workflow else {
+        return Ok(None);
     };
     let start = |run| start_one(&leader.node, &workflow, owner, run);
     // The refusal of one run must not interrupt the commits of the others.
@@ -54,10 +58,10 @@ async fn start_one(
         started_by: Some(start.by.clone()),
         ..Submission::new(definition.clone())
     };
-    match start.occasion.params(definition) {
-        Ok(params) => submission.params = params,
-        Err(problem) => return Ok(Some(problem)),
-    }
+    let params = start.occasion.params(definition);
+    let has_params = params.is_ok();
+    let mut problem = params.map(|it| submission.params = it).err();
+    problem = start.occasion.circle().or(problem);
     let id = match &start.occasion {
         Occasion::Schedule { time, replaces } => {
             if let Some(previous) = *replaces
@@ -76,16 +80,17 @@ async fn start_one(
         }
         Occasion::Backfill { time } => {
             match workflow.find_former(*time).await {
-                Ok(None) => submission.scheduled_at = Some(*time),
+                Ok(None) => {}
                 Ok(Some(_)) => return Ok(None),
                 // Waiting for the former region would stop the schedule too.
                 Err(error) => {
                     let time = time.to_rfc3339();
-                    return Ok(Some(format!(
-                        "cannot find out whether {time} has a run: {error}; repeat the backfill"
-                    )));
+                    problem = Some(format!(
+                        "cannot find out whether {time} has a run: {error}; if it has none, retry this one"
+                    ));
                 }
             }
+            submission.scheduled_at = Some(*time);
             workflow.run_id(*time).await?
         }
         Occasion::Event { key, tags, .. } => {
@@ -94,18 +99,54 @@ async fn start_one(
         }
     };
     submission.id = Some(id.clone());
-    match submit(node, submission).await {
-        Ok(_) => Ok(None),
-        Err(error) if error.is_transient() => Err(error),
-        // Another version has started it, or it is being deleted.
-        Err(error)
-            if error.code() == "run_exists"
-                && summary::find(node, &id)
-                    .await?
-                    .is_none_or(|run| workflow.owns(&run)) =>
-        {
-            Ok(None)
-        }
-        Err(error) => Ok(Some(error.to_string())),
+    let problem = match problem {
+        Some(problem) => problem,
+        None => match submit(node, submission.clone()).await {
+            Ok(_) => return Ok(None),
+            Err(error) if error.is_transient() => return Err(error),
+            Err(error) if is_started(workflow, &id, &error).await? => return Ok(None),
+            Err(error) => format!("{error}; {}", error.remedy()),
+        },
+    };
+    match Box::pin(record(node, workflow, submission, id, &problem, has_params)).await {
+        Err(error) if error.is_transient() => return Err(error),
+        Err(error) => warn!(%error, "cannot record a refused start as a run"),
+        Ok(()) => {}
+    }
+    Ok(Some(problem))
+}
+
+/// Returns whether an error only shows that another version has started the run, or that it is being deleted.
+async fn is_started(
+    workflow: &Registered<'_>,
+    id: &RunId,
+    error: &EngineError,
+) -> Result<bool, EngineError> {
+    if error.code() != "run_exists" {
+        return Ok(false);
+    }
+    let run = summary::find(workflow.node, id).await?;
+    Ok(run.is_none_or(|run| workflow.owns(&run)))
+}
+
+/// Creates the failed run for a refused submission.
+async fn record(
+    node: &ActorNode,
+    workflow: &Registered<'_>,
+    mut submission: Submission,
+    id: RunId,
+    problem: &str,
+    has_params: bool,
+) -> Result<(), EngineError> {
+    let other = summary::find(node, &id).await?;
+    if other.is_some_and(|run| !workflow.owns(&run)) {
+        let key = format!("refused/{id}");
+        submission.id = Some(keyed_run_id(node, &submission.definition, &key).await?);
+    }
+    let (generation, is_replacement) = (submission.generation, submission.is_replacement);
+    let run = refused::run(node, submission, problem, has_params).await?;
+    match commit(node, &run, generation, is_replacement).await {
+        Err(error) if is_started(workflow, &run.header.id, &error).await? => Ok(()),
+        committed => committed,
     }
 }

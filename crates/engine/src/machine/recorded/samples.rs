@@ -69,6 +69,7 @@ pub(super) fn samples() -> Vec<Command> {
             signals_before: BTreeMap::new(),
             from: None,
             code: BTreeMap::new(),
+            refusal: None,
         })
     };
     let create = |id: &str| Command::CreateRun {
@@ -123,6 +124,18 @@ pub(super) fn samples() -> Vec<Command> {
         definition: Bytes::from_static(b"{}"),
         indexed: true,
         generation: Some(generation),
+    };
+    let refused = |id: &str| Command::CreateRun {
+        header: Box::new(RunHeader {
+            refusal: Some(Box::new(meson_core::run::record::Refusal {
+                reason: "secret \"db\" does not exist".to_owned(),
+                is_final: true,
+            })),
+            ..*header(id)
+        }),
+        definition: Bytes::from_static(b"{}"),
+        indexed: true,
+        generation: None,
     };
     let run_ended = [RunEvent::RunEnded {
         state: RunState::Succeeded,
@@ -187,6 +200,7 @@ pub(super) fn samples() -> Vec<Command> {
         create("recommend-9"),
         append("recommend-9", 1, &began),
         append("recommend-9", first_end, &failures()),
+        refused("recommend-10"),
     ];
     commands.extend(upkeep());
     commands.push(short_lived_entries());
