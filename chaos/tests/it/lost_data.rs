@@ -137,7 +137,7 @@ async fn node_with_lost_or_old_data_repairs_itself() {
     let refused = mesonctl(&three.urls, &["cluster", "remove", "2"]).await;
     let said = text(&refused);
     assert!(
-        !refused.status.success() && said.contains("nodes 1 are down"),
+        !refused.status.success() && said.contains("node 1 is down"),
         "{said}"
     );
     succeeds(&three.urls, &["cluster", "remove", "1"]).await;

@@ -22,7 +22,7 @@ pub(crate) async fn show(state: Data<ApiOptions>) -> HttpResponse {
 }
 
 pub(crate) async fn losses(state: Data<ApiOptions>) -> HttpResponse {
-    HttpResponse::Ok().json(state.engine.losses())
+    HttpResponse::Ok().json(state.engine.losses().await)
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -7,6 +7,7 @@ use meson_artifacts::Stores;
 use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options, ShardId};
 use meson_engine::{ShardKey, Topology};
 use meson_protocol::api::{Loss, ShapePlaces, ShapePool};
+use meson_protocol::survival::Missing;
 
 use crate::config::{Config, ConfigError};
 
@@ -80,7 +81,13 @@ pub(crate) fn losses(config: &Config) -> Vec<Loss> {
                 stores: config.store.regions(),
             };
             let (members, voters) = (&options.members, options.voters.values());
-            meson_engine::losses(topology.layout(), members, voters, places, BTreeSet::new())
+            meson_engine::losses(
+                topology.layout(),
+                members,
+                voters,
+                places,
+                Missing::default(),
+            )
         }
         _ => Vec::new(),
     }

@@ -17,6 +17,7 @@
 //!   is raised.
 //! * [`leaders`]: the leader of each shard; [`stall`]: watches the disk of this node; [`space`]: its reserve.
 //! * [`topology`]: the groups of shards, as this node knows them; [`shape`]: plans their changes; [`files`]: small files.
+//! * [`danger`]: finds the replicas that do not count now, and the shards that need a node.
 //! * [`recovery`]: decides how shards continue after the loss of their majority.
 //! * [`stores`]: selects the store for the data of a region. [`places`]: the open pools and stores.
 //! * [`copies`]: the files that lack a second copy.
@@ -26,6 +27,7 @@ pub mod bootstrap;
 pub(crate) mod checks;
 mod collector;
 pub(crate) mod copies;
+mod danger;
 pub mod files;
 mod history;
 mod leaders;

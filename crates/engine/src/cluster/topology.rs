@@ -199,7 +199,9 @@ pub(super) fn lacking_replicas(
 /// Keeps the copy up to date, and creates the new shards of a change. Never returns.
 pub(super) async fn follow(cluster: &Cluster) {
     loop {
-        if let Err(error) = fetch_later(cluster).await {
+        let revision = |node: NodeId| Some((cluster.peer_table().get(node)?.state.topology, node));
+        let revisions = other_nodes(cluster).into_iter().filter_map(revision);
+        if let Err(error) = fetch_later(cluster, revisions.collect()).await {
             tracing::warn!(%error, "cannot update the topology");
         }
         let (topology, consensus) = (cluster.topology(), cluster.consensus());
@@ -223,9 +225,11 @@ pub(super) async fn follow(cluster: &Cluster) {
     }
 }
 
-async fn fetch_later(cluster: &Cluster) -> Result<(), EngineError> {
-    let revision = |node: NodeId| Some((cluster.peer_table().get(node)?.state.topology, node));
-    let revisions = BTreeSet::from_iter(other_nodes(cluster).into_iter().filter_map(revision));
+/// Fetches the copy of the node with the highest of these revisions, if it is later than that of this node.
+pub(super) async fn fetch_later(
+    cluster: &Cluster,
+    revisions: BTreeSet<(u64, NodeId)>,
+) -> Result<(), EngineError> {
     match revisions
         .last()
         .filter(|it| it.0 > cluster.topology().revision)

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use meson_consensus::{Member, NodeId, Shard, ShardId};
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::{ClusterView, Loss, NodeView, RepairView, ShardView};
+use meson_protocol::api::{ClusterView, Loss, NodeView, PartKind, RepairView, ShardView};
+use meson_protocol::survival::Leaving;
 
 use super::Engine;
 use crate::actors::ActorLeader;
@@ -44,13 +45,21 @@ impl Engine {
         };
         let topology = self.node.topology();
         let drill = self.node.options().is_drill.then(|| DRILL.to_owned());
+        let is_cut_off = self.node.is_cut_off();
+        let cut_off = is_cut_off.then(|| {
+            format!(
+                "this coordinator, node {}, sees no majority of replicas; the others are down, or they work without it; \
+                 ask another coordinator",
+                self.node.consensus().node_id()
+            )
+        });
         ClusterView {
+            is_cut_off,
             groups: topology.layout.groups().to_vec(),
             change: topology.change.as_ref().map(|it| it.progress.clone()),
-            problems: self
-                .node
-                .shape_problems()
+            problems: cut_off
                 .into_iter()
+                .chain(self.node.shape_problems())
                 .chain(self.repair_problems())
                 .chain(self.verifier.problems())
                 .chain(self.node.reserve_problem())
@@ -71,9 +80,10 @@ impl Engine {
         }
     }
 
-    /// Returns what stops without each part of the cluster, together with the nodes that are down.
-    #[must_use]
-    pub fn losses(&self) -> Vec<Loss> {
+    /// Returns what stops without each part of the cluster, together with the replicas that are missing now.
+    #[boxed]
+    pub async fn losses(&self) -> Vec<Loss> {
+        let missing = self.node.missing().await;
         let ClusterView { nodes, shards, .. } = self.cluster();
         let member = |node: &NodeView| Member {
             region: node.region.clone(),
@@ -81,18 +91,25 @@ impl Engine {
             ..Member::default()
         };
         let members = nodes.iter().map(|it| (NodeId::new(it.id), member(it)));
-        let down = nodes.iter().filter(|it| it.state == "down").map(|it| it.id);
         let voters = |shard: ShardView| shard.replicas.into_iter().map(NodeId::new).collect();
         let voters = Vec::from_iter(shards.into_iter().map(voters));
         let topology = self.node.topology();
         let places = topology.present_places().with(&self.node.configured()).open;
-        losses(
+        let mut losses = losses(
             &topology.layout,
             &members.collect(),
             &voters,
             places,
-            down.collect(),
-        )
+            missing.clone(),
+        );
+        for loss in losses.iter_mut().filter(|it| it.kind == PartKind::Node) {
+            let danger = |node: &u64| {
+                self.node
+                    .danger(NodeId::new(*node), Leaving::Stop, &missing)
+            };
+            loss.danger = loss.nodes.first().map(danger);
+        }
+        losses
     }
 
     /// Returns the warnings about the stores and certificates of this node, with its number.

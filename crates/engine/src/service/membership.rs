@@ -1,9 +1,8 @@
 //! Adds nodes to the cluster and removes them. A node number belongs to one data folder.
 
-use std::collections::BTreeMap;
-
 use meson_consensus::{Member, NodeId, Shard};
 use meson_core::residency::Residency;
+use meson_protocol::survival::Leaving;
 
 use super::cluster::TRANSFER_TIMEOUT;
 use super::{Coverage, Engine};
@@ -12,9 +11,7 @@ use crate::cluster::shape::is_eligible;
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::jobs::reshape::members::{
-    AddVoter, CATCH_UP_TIMEOUT, blocking_nodes, membership_result,
-};
+use crate::jobs::reshape::members::{AddVoter, CATCH_UP_TIMEOUT, membership_result};
 use crate::jobs::reshape::requests::{Forget, in_progress};
 use crate::jobs::retention::ownership;
 use crate::machine::{Command, Response};
@@ -238,30 +235,18 @@ impl Engine {
                 remedy: "add another node first".to_owned(),
             });
         }
-        let reachable = monitor::reachable_nodes(&self.node).await;
-        let mut blocked: BTreeMap<Vec<NodeId>, Vec<String>> = BTreeMap::new();
-        for shard in self.node.shards() {
-            let voters = leaders.lead(shard).voters;
-            if let Some(down) = blocking_nodes(&voters, node, &reachable) {
-                let shards = blocked.entry(down).or_default();
-                shards.push(shard.id().to_string());
-            }
-        }
-        let Some((down, shards)) = blocked.into_iter().next() else {
+        let missing = self.node.missing().await;
+        let danger = self.node.danger(node, Leaving::Removal, &missing);
+        if danger.missing.is_empty() {
             // A removal that stopped at a shard without a leader would be half done.
             let asked = self
                 .call_all_shards(&KnowsNode { node }, Coverage::Whole)
                 .await;
             return asked.map(drop).map_err(|_| EngineError::Unavailable { action: RemoveMember::ACTION, reason: "some shards have no leader; if their majority is lost for good, run `mesond recover` first".to_owned() });
-        };
-        let down: Vec<String> = down.iter().map(ToString::to_string).collect();
+        }
         Err(EngineError::BadInput {
             action: RemoveMember::ACTION,
-            reason: format!(
-                "without node {node}, shards {} would lose their majority, because nodes {} are down",
-                shards.join(", "),
-                down.join(", ")
-            ),
+            reason: danger.message,
             remedy: "start these nodes first, or remove them instead if they are lost; if the majority is lost, use `mesond recover`".to_owned(),
         })
     }
@@ -392,32 +377,5 @@ mod tests {
         assert!(text.contains("does not answer at \"nowhere\""), "{text}");
         engine.shutdown().await;
         consensus.shutdown().await;
-    }
-
-    #[test]
-    fn node_is_not_removed_if_a_majority_needs_it() {
-        for (voters, removed, reachable, down) in [
-            (&[1, 2, 3][..], 3, &[1, 2, 3][..], None),
-            // The unreachable node itself.
-            (&[1, 2, 3], 3, &[1, 2], None),
-            // One of the two remaining nodes is unreachable.
-            (&[1, 2, 3], 2, &[1, 2], Some(&[3][..])),
-            (&[1, 2, 3, 4, 5], 2, &[1, 2, 3, 4], None),
-            (&[1, 2, 3, 4, 5], 5, &[1, 2, 3], None),
-            (&[1, 2, 3, 4, 5], 3, &[1, 2, 3], Some(&[4, 5])),
-            // The removed node is not a voter.
-            (&[1, 2], 3, &[1], None),
-            // The last voter. `check_removal` has refused this before.
-            (&[1], 1, &[1], None),
-        ] {
-            let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId::new).collect::<Vec<_>>();
-            let reachable: BTreeSet<NodeId> = nodes(reachable).into_iter().collect();
-            let removed = NodeId::new(removed);
-            assert_eq!(
-                blocking_nodes(&nodes(voters), removed, &reachable),
-                down.map(nodes),
-                "{removed} of {voters:?} while {reachable:?} are reachable"
-            );
-        }
     }
 }

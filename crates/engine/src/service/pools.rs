@@ -131,6 +131,8 @@ impl ShardCall<ActorLeader> for ShowPool {
     const ACTION: &'static str = "show the pool";
 
     async fn serve(self, leader: ActorLeader) -> Result<Option<PoolView>, EngineError> {
+        // The broker of a leader without a majority is still connected, but starts nothing.
+        leader.read().await?;
         let Some(broker) = leader.node.brokers().current(&self.pool) else {
             return Ok(None);
         };

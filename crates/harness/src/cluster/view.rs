@@ -140,6 +140,7 @@ mod tests {
             change: None,
             problems: Vec::new(),
             shells: None,
+            is_cut_off: false,
             version: None,
             next_version: None,
             nodes: Vec::new(),

@@ -241,7 +241,10 @@ pub(crate) fn cluster(cluster: &ClusterView) -> String {
             node.region.clone(),
             node.zone.clone(),
             node.addr.clone(),
-            node.state.clone(),
+            match node.state.as_str() {
+                "down" if cluster.is_cut_off => "unreachable".to_owned(),
+                state => state.to_owned(),
+            },
             node.version.clone().unwrap_or_default(),
             cluster
                 .shards
@@ -351,7 +354,8 @@ fn without_majority(cluster: &ClusterView) -> Vec<u16> {
 /// Returns a warning about shards without a majority, or an empty string.
 fn majority_warning(cluster: &ClusterView) -> String {
     let shards = without_majority(cluster);
-    if shards.is_empty() {
+    // A coordinator that is cut off says so among its problems.
+    if shards.is_empty() || cluster.is_cut_off {
         return String::new();
     }
     let which = if shards.len() == cluster.shards.len() {
@@ -402,6 +406,7 @@ mod tests {
             change: None,
             problems: Vec::new(),
             shells: None,
+            is_cut_off: false,
             version: None,
             next_version: None,
             nodes: (1..=3).map(node).collect(),

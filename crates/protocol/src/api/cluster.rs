@@ -37,6 +37,9 @@ pub struct ClusterView {
     /// Only for `mesond dev`: the folder in which clients on its machine leave their environment variables for the steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shells: Option<String>,
+    /// Whether the answering coordinator reaches no majority. The nodes that it calls `down` may then work without it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut_off: bool,
 }
 
 /// A store of logs and files.

@@ -30,6 +30,22 @@ pub struct Loss {
     /// Only if the layout should survive this loss: how to change it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
+    /// Only for a node of a running cluster: whether it can stop now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub danger: Option<Danger>,
+}
+
+/// The shards that need a node for their majority now.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Danger {
+    /// Empty: the node can stop.
+    pub shards: Vec<u16>,
+    /// The other nodes of these shards that are unreachable, stalled or under repair.
+    pub missing: Vec<u64>,
+    /// Whether a shard has too few replicas to do without the node, even if all others work.
+    pub is_lasting: bool,
+    /// A sentence that names the shards and the cause. Empty: the node can stop.
+    pub message: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -69,6 +85,7 @@ impl Loss {
             pools_without_store: Vec::new(),
             stops: Vec::new(),
             remedy: None,
+            danger: None,
         }
     }
 

@@ -47,7 +47,7 @@ pub use self::explain::{
 pub use self::gates::{ApprovalView, DecideApproval, SendSignal, SignalSent, Verdict};
 pub use self::limits::{LimitView, SetLimit, SlotHolder};
 pub use self::logs::{LogMatch, LogMatches};
-pub use self::losses::{Loss, PartKind};
+pub use self::losses::{Danger, Loss, PartKind};
 pub use self::owners::{OwnerSettingsView, SetOwner};
 pub use self::pools::{BreakerView, PoolView};
 pub use self::profile::{Amounts, Quantiles, StepProfile, WorkflowProfile};

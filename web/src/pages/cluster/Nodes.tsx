@@ -11,7 +11,7 @@ import { formatPlural } from "../../parts/amounts";
 import { placeOf } from "./place";
 import { refreshCluster } from "./refresh";
 
-export function Nodes({ cluster: { nodes, shards } }: { cluster: ClusterView }) {
+export function Nodes({ cluster: { nodes, shards, is_cut_off } }: { cluster: ClusterView }) {
   const [drained, setDrained] = useState<NodeView>();
   const mayDrain = useCan("admin") && nodes.length > 1;
   const drain = api.useMutation("post", "/v1/cluster/nodes/{node}/drain", {
@@ -22,10 +22,13 @@ export function Nodes({ cluster: { nodes, shards } }: { cluster: ClusterView }) 
   });
   const setDrain = (node: NodeView, on: boolean) => drain.mutate({ params: { path: { node: node.id } }, body: { on } });
   const led = (node: NodeView) => shards.filter((shard) => shard.leader === node.id).length;
+  const stateOf = ({ state }: NodeView) => (is_cut_off && state === "down" ? "unreachable" : state);
+  const losses = api.useQuery("get", "/v1/cluster/losses", {}, { enabled: drained !== undefined });
+  const danger = losses.data?.find((it) => it.kind === "node" && it.nodes[0] === drained?.id)?.danger;
 
   const columns: Column<NodeView>[] = [
     { head: "Coordinator", cell: (node) => <Name node={node} /> },
-    { head: "State", width: "clamp(102px, 12vw, 112px)", cell: ({ state }) => <StateChip state={state} /> },
+    { head: "State", width: "clamp(102px, 12vw, 112px)", cell: (node) => <StateChip state={stateOf(node)} /> },
     { head: "Region", width: "110px", className: "hide-s", cell: placeOf },
     { head: "Leads", width: "clamp(58px, 8vw, 90px)", cell: (node) => `${led(node)} of ${shards.length}` },
     {
@@ -74,8 +77,9 @@ export function Nodes({ cluster: { nodes, shards } }: { cluster: ClusterView }) 
         >
           <p>
             The other coordinators take over the {formatPlural(led(drained), "shard")} that it leads. Runs and their
-            tasks continue. Then you can stop it for maintenance. Its next start ends the drain.
+            tasks continue. Its next start ends the drain.
           </p>
+          {danger?.message && <p className="error">Do not stop it now: {danger.message}.</p>}
         </Confirm>
       )}
     </Card>

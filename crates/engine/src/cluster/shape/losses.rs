@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 
 use meson_consensus::{Member, Members, NodeId};
 use meson_protocol::api::{Loss, ShapeMember, ShapePlaces, ShapePool};
-use meson_protocol::survival::Cluster;
+use meson_protocol::survival::{Cluster, Missing};
 
 use crate::foundation::layout::{Layout, ShardKey};
 
-/// Returns what stops without each part of a cluster. `voters` is by shard. The nodes in `down` count as lost with each part.
+/// Returns what stops without each part of a cluster. `voters` is by shard. The `missing` replicas count as lost with each part.
 pub fn losses<'a>(
     layout: &Layout,
     members: &Members,
     voters: impl IntoIterator<Item = &'a BTreeSet<NodeId>>,
     places: ShapePlaces,
-    down: BTreeSet<u64>,
+    missing: Missing,
 ) -> Vec<Loss> {
     let member = |(node, member): (&NodeId, &Member)| ShapeMember {
         id: node.get(),
@@ -30,7 +30,7 @@ pub fn losses<'a>(
     let numbers = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|it| it.get()).collect();
     let cluster = Cluster {
         members: members.iter().map(member).collect(),
-        down,
+        missing,
         groups: layout.groups().to_vec(),
         voters: voters.into_iter().map(numbers).collect(),
         pools: places.pools.into_iter().map(with_broker).collect(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use meson_consensus::{Member, MembershipError, NodeId};
+use meson_protocol::survival::Leaving;
 
 use crate::cluster::monitor;
 use crate::cluster::shape::{Move, Replicas};
@@ -105,20 +106,21 @@ fn refusal(reason: String, remedy: &str) -> EngineError {
 async fn prepare_removal(leader: &Leader, node: NodeId) -> Result<(), EngineError> {
     let voters = leader.shard.status().voters;
     let own = leader.node.consensus().node_id();
-    let reachable = monitor::reachable_among(
-        &leader.node,
-        voters.iter().copied().filter(|it| *it != node).collect(),
-    )
-    .await;
-    if let Some(down) = blocking_nodes(&voters, node, &reachable) {
-        let reason = format!(
-            "without node {node}, it would lose its majority, because nodes {} are down",
-            listed(down)
-        );
-        return Err(refusal(reason, "start them"));
+    let others = Vec::from_iter(voters.iter().copied().filter(|it| *it != node));
+    let missing = leader.node.missing_among(others.clone()).await;
+    let shard = leader.shard.id().get();
+    let voters = voters.into_iter().map(NodeId::get).collect();
+    let danger = missing.danger(node.get(), Leaving::Removal, [(shard, voters)]);
+    if !danger.missing.is_empty() {
+        return Err(refusal(
+            danger.message,
+            "start these nodes, or wait for their repair",
+        ));
     }
     let lags = leader.shard.status().lags;
-    let successors = reachable.into_iter().filter(|it| node == own && *it != own);
+    let successors = others
+        .into_iter()
+        .filter(|it| node == own && missing.counts(shard, it.get()));
     let lag = |voter: &NodeId| lags.iter().find(|(it, _)| it == voter).map(|(_, lag)| *lag);
     if let Some(next) = successors.min_by_key(lag) {
         membership_result(leader.shard.transfer(next).await, CarryOut::ACTION)?;
@@ -134,21 +136,6 @@ async fn prepare_removal(leader: &Leader, node: NodeId) -> Result<(), EngineErro
         });
     }
     Ok(())
-}
-
-/// Returns the unreachable voters that would prevent a majority without the removed node. `None`:
-/// there would be a majority.
-pub(crate) fn blocking_nodes(
-    voters: &[NodeId],
-    removed: NodeId,
-    reachable: &BTreeSet<NodeId>,
-) -> Option<Vec<NodeId>> {
-    if !voters.contains(&removed) {
-        return None;
-    }
-    let left = voters.iter().copied().filter(|voter| *voter != removed);
-    let (up, down): (Vec<_>, Vec<_>) = left.partition(|voter| reachable.contains(voter));
-    (up.len() <= down.len() && !down.is_empty()).then_some(down)
 }
 
 /// Converts the result of a change of a shard's leader or voters.

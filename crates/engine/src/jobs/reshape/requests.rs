@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use meson_consensus::{Member, Members, NodeId};
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapePool};
-use meson_protocol::survival::weaknesses;
+use meson_protocol::survival::{Missing, weaknesses};
 
 use super::{Committed, members};
 use crate::cluster::monitor;
@@ -175,7 +175,7 @@ impl ShardCall for Reshape {
             &change.members,
             &change.voters,
             open,
-            BTreeSet::new(),
+            Missing::default(),
         );
         let plan = ShapePlan {
             change: (!self.dry_run && !left.is_empty()).then_some(change.progress.id),

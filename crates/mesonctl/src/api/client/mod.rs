@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use meson_http::silence::{Silences, Watch};
-use meson_protocol::api::{MissingShard, Page};
+use meson_protocol::api::{ClusterView, MissingShard, Page};
 use reqwest::header::HeaderMap;
 use reqwest::{Method, RequestBuilder, Response};
 use serde::Serialize;
@@ -96,6 +96,20 @@ impl Client {
         Self {
             continues: Some(continues),
             ..self.clone()
+        }
+    }
+
+    /// Returns the first view of a coordinator that has a majority, or else the last one. Later requests go to that coordinator.
+    pub(crate) async fn cluster(&self) -> Result<ClusterView, Failure> {
+        let mut asked = Vec::new();
+        loop {
+            let view: ClusterView = self.get("/v1/cluster", &[]).await?;
+            let url = self.current_url();
+            if !view.is_cut_off || asked.contains(&url) || asked.len() + 1 >= self.urls.len() {
+                return Ok(view);
+            }
+            asked.push(url);
+            self.contact().current += 1;
         }
     }
 

@@ -3,22 +3,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use meson_protocol::api::{
-    ClusterView, DrainNode, JoinNode, ReshapeOptions, TransferShard, UpgradedCluster,
-};
+use meson_protocol::api::{ClusterView, JoinNode, ReshapeOptions, TransferShard, UpgradedCluster};
 use serde_json::Value;
 
 use crate::api::client::Client;
-use crate::commands::admin::{pool, shape, verify};
+use crate::commands::admin::{drain, pool, shape, verify};
 use crate::failure::Failure;
 use crate::output::{show, terminal};
 
 /// Time limit for adding a node, which first receives a copy of all data. The coordinator ends the request
 /// earlier if the copy makes no progress.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
-const DRAIN_POLL: Duration = Duration::from_millis(200);
-/// Together 20 seconds.
-const DRAIN_POLLS: u32 = 100;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum ClusterCommand {
@@ -59,13 +54,17 @@ pub(crate) enum ClusterCommand {
     /// Finish an upgrade, when all coordinators run the new release. Afterwards no coordinator can go back to
     /// the previous release.
     Upgrade,
-    /// Move all shard leadership off a coordinator before you stop it. A restart ends the drain.
+    /// Move all shard leadership off a coordinator before you stop it. A restart ends the drain. Warns if a shard needs it
+    /// for its majority.
     Drain {
         /// Node number of the coordinator.
         node: u64,
         /// End the drain without a restart.
         #[arg(long)]
         off: bool,
+        /// Wait until each shard keeps its majority without the coordinator. --timeout does not limit that.
+        #[arg(long, conflicts_with = "off")]
+        wait: bool,
     },
     /// Add a coordinator that runs with `join = true`. It first copies all data; --timeout does not limit
     /// that.
@@ -105,8 +104,11 @@ pub(crate) async fn run(
     };
     match command {
         ClusterCommand::Status => {
-            let mut cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-            let pools = pool::list(client).await?;
+            let mut cluster = client.cluster().await?;
+            let (pools, dangers) =
+                tokio::join!(pool::list(client), drain::warnings(client, &cluster));
+            let pools = pools?;
+            cluster.problems.extend(dangers?);
             let mut all = serde_json::to_value(&cluster).unwrap_or_default();
             all["pools"] = serde_json::to_value(&pools).unwrap_or_default();
             if !json {
@@ -155,16 +157,19 @@ pub(crate) async fn run(
             let _: Value = client.post(&path, &TransferShard { to: node }).await?;
             report(format!("node {node} leads shard {shard}"));
         }
-        ClusterCommand::Drain { node, off } => {
-            let path = format!("/v1/cluster/nodes/{node}/drain");
-            let _: Value = client.post(&path, &DrainNode { on: !off }).await?;
-            if off {
-                report(format!("node {node} can lead shards again"));
-            } else {
-                wait_until_drained(client, node).await?;
-                report(format!("node {node} leads no shards: you can stop it"));
-            }
+        ClusterCommand::Drain {
+            node, off: true, ..
+        } => {
+            drain::set(client, node, false).await?;
+            report(format!("node {node} can lead shards again"));
         }
+        ClusterCommand::Drain { node, wait, .. } => match drain::run(client, node, wait).await? {
+            None => report(format!("node {node} leads no shards: you can stop it")),
+            Some(danger) => {
+                report(format!("node {node} leads no shards"));
+                eprintln!("warning: {danger}");
+            }
+        },
         ClusterCommand::Join {
             node,
             addr,
@@ -216,25 +221,6 @@ fn remarks(cluster: &ClusterView) -> String {
     });
     let all = change.chain(cluster.problems.iter().cloned());
     terminal::wrap(&String::from_iter(all.map(|it| format!("\n\n{it}"))))
-}
-
-async fn wait_until_drained(client: &Client, node: u64) -> Result<(), Failure> {
-    let client = client.patient(format!("the drain of node {node} continues"));
-    for _ in 0..DRAIN_POLLS {
-        let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-        if cluster
-            .shards
-            .iter()
-            .all(|shard| shard.leader != Some(node))
-        {
-            return Ok(());
-        }
-        tokio::time::sleep(DRAIN_POLL).await;
-    }
-    Err(Failure::unreachable(format!(
-        "node {node} still leads shards, because no other node can lead them now; check `mesonctl \
-         cluster status`"
-    )))
 }
 
 fn node_path(node: u64) -> String {

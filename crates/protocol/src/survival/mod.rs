@@ -2,18 +2,21 @@
 //!
 //! The loss of a part is a weakness if the layout has several such parts, and still stops work that does not need the lost one.
 
+mod missing;
+
 use std::collections::BTreeSet;
 
 use meson_core::definition::Replication;
 
+pub use self::missing::{Leaving, Missing};
 use crate::api::{Group, Loss, PartKind, ShapeMember, ShapePool};
 
 /// A cluster, as far as its losses are concerned.
 #[derive(Debug, Clone, Default)]
 pub struct Cluster {
     pub members: Vec<ShapeMember>,
-    /// Nodes that are down already. They count as lost with each part.
-    pub down: BTreeSet<u64>,
+    /// They count as lost with each part.
+    pub missing: Missing,
     pub groups: Vec<Group>,
     /// The voters of each shard.
     pub voters: Vec<Vec<u64>>,
@@ -88,9 +91,9 @@ impl Cluster {
 
     /// Adds the consequences to a lost part.
     fn predict(&self, mut loss: Loss) -> Loss {
-        let is_lost = |node: &u64| loss.nodes.contains(node) || self.down.contains(node);
         let stopped = (0..).zip(&self.voters);
-        let stopped = stopped.filter(|(_, voters)| lacks_majority(voters, is_lost));
+        let stopped =
+            stopped.filter(|(shard, voters)| self.missing.stops(*shard, voters, &loss.nodes));
         loss.stopped_shards = stopped.map(|(shard, _)| shard).collect();
         let mut groups = Vec::new();
         for (index, (group, shards)) in Group::numbered(&self.groups).enumerate() {
@@ -286,7 +289,7 @@ mod tests {
         assert_eq!(weak(&layout), ["node 1", "node 2"]);
         layout.voters[1].push(5);
         assert!(weak(&layout).is_empty());
-        layout.down.insert(5);
+        layout.missing.unreachable.insert(5);
         assert_eq!(weak(&layout)[..2], ["node 1", "node 2"]);
     }
 

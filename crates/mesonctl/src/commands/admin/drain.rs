@@ -1,0 +1,136 @@
+//! `mesonctl cluster drain`: moves leadership off a node, and finds out whether the node can stop.
+
+use std::time::Duration;
+
+use meson_protocol::api::{ClusterView, Danger, DrainNode, Loss, PartKind};
+use meson_protocol::survival::{Leaving, Missing};
+use serde_json::Value;
+
+use crate::api::client::Client;
+use crate::failure::Failure;
+
+const DRAIN_POLL: Duration = Duration::from_millis(200);
+/// Together 20 seconds.
+const DRAIN_POLLS: u32 = 100;
+const DANGER_POLL: Duration = Duration::from_secs(1);
+
+pub(super) async fn set(client: &Client, node: u64, on: bool) -> Result<(), Failure> {
+    let path = format!("/v1/cluster/nodes/{node}/drain");
+    let _: Value = client.post(&path, &DrainNode { on }).await?;
+    Ok(())
+}
+
+/// Drains a node. Returns a warning if a shard needs it. With `wait`, returns only when none does.
+pub(super) async fn run(client: &Client, node: u64, wait: bool) -> Result<Option<String>, Failure> {
+    let patient = client.patient(format!("the drain of node {node} continues"));
+    loop {
+        if wait {
+            wait_until_safe(client, node).await?;
+        }
+        set(client, node, true).await?;
+        wait_until_drained(&patient, node).await?;
+        match danger_of(&patient, node).await? {
+            None => return Ok(None),
+            Some(_) if wait => {}
+            Some(Danger {
+                message,
+                is_lasting: true,
+                ..
+            }) => return Ok(Some(message)),
+            Some(Danger { message, .. }) => {
+                return Ok(Some(format!(
+                    "do not stop it now: {message}; wait with `mesonctl cluster drain {node} --wait`"
+                )));
+            }
+        }
+    }
+}
+
+/// Returns a warning for each node that is needed only because others are missing.
+pub(super) async fn warnings(
+    client: &Client,
+    cluster: &ClusterView,
+) -> Result<Vec<String>, Failure> {
+    if cluster.is_cut_off || cluster.nodes.len() < 2 {
+        return Ok(Vec::new());
+    }
+    let dangers = losses(client).await?.into_iter().filter_map(|it| it.danger);
+    let dangers = dangers.filter(|it| !it.missing.is_empty());
+    Ok(dangers.map(|it| it.message).collect())
+}
+
+async fn losses(client: &Client) -> Result<Vec<Loss>, Failure> {
+    match client.get("/v1/cluster/losses", &[]).await {
+        // An earlier release lacks the route.
+        Err(failure) if failure.is_unknown_route() => Ok(Vec::new()),
+        losses => losses,
+    }
+}
+
+/// Returns `None` if the node can stop. So can one that does not exist, for which the drain has the better error.
+async fn danger_of(client: &Client, node: u64) -> Result<Option<Danger>, Failure> {
+    let cluster = client.cluster().await?;
+    let mut losses = losses(client).await?.into_iter();
+    let loss = losses.find(|it| it.kind == PartKind::Node && it.nodes == [node]);
+    if let Some(danger) = loss.and_then(|it| it.danger) {
+        return Ok(Some(danger).filter(|it| !it.shards.is_empty()));
+    }
+    Ok(danger_in_earlier_release(&cluster, node))
+}
+
+/// Such a coordinator names repairs only in the text of its problems.
+fn danger_in_earlier_release(cluster: &ClusterView, node: u64) -> Option<Danger> {
+    let mut missing = Missing::default();
+    for other in &cluster.nodes {
+        let names_repair =
+            |it: &String| it.contains(&format!("node {} is being repaired", other.id));
+        if other.state == "down" || other.problem.is_some() {
+            missing.unreachable.insert(other.id);
+        } else if cluster.problems.iter().any(names_repair) {
+            for shard in &cluster.shards {
+                missing
+                    .repairing
+                    .entry(shard.id)
+                    .or_default()
+                    .insert(other.id);
+            }
+        }
+    }
+    let shards = cluster.shards.iter().map(|it| (it.id, it.replicas.clone()));
+    Some(missing.danger(node, Leaving::Stop, shards)).filter(|it| !it.shards.is_empty())
+}
+
+async fn wait_until_safe(client: &Client, node: u64) -> Result<(), Failure> {
+    let client = client.patient(format!("do not stop node {node} yet"));
+    let mut shown = Vec::new();
+    while let Some(danger) = danger_of(&client, node).await? {
+        if danger.is_lasting {
+            return Err(Failure::input(format!(
+                "{}; add a node or a witness, or accept a pause and drain without --wait",
+                danger.message
+            )));
+        }
+        // The shards change with each step of a repair.
+        if !shown.contains(&danger.missing) {
+            eprintln!("waiting: {}", danger.message);
+            shown.push(danger.missing);
+        }
+        tokio::time::sleep(DANGER_POLL).await;
+    }
+    Ok(())
+}
+
+async fn wait_until_drained(client: &Client, node: u64) -> Result<(), Failure> {
+    for _ in 0..DRAIN_POLLS {
+        let cluster = client.cluster().await?;
+        if cluster.shards.iter().all(|it| it.leader != Some(node)) {
+            return Ok(());
+        }
+        tokio::time::sleep(DRAIN_POLL).await;
+    }
+    let danger = danger_of(client, node).await?;
+    let danger = danger.map_or_else(String::new, |it| format!("; {}", it.message));
+    Err(Failure::unreachable(format!(
+        "node {node} still leads shards, because no other node can lead them now{danger}; check `mesonctl cluster status`"
+    )))
+}
