@@ -253,11 +253,13 @@ fn no_route_returns_the_data_of_a_private_owner() {
     let bundle = versions[0]["bundle"].as_str().unwrap();
 
     let task = format!("{run}.classified_make.1");
+    let short_id = format!("?name={}", &run.rsplit('-').next().unwrap()[..6]);
     let fill = |pattern: &str| {
         let query = match pattern.rsplit('/').next().unwrap() {
             "search" => "?text=numbers",
             "matrix" => "?x=x",
             "run-id" => "?workflow=w",
+            "run-name" => &short_id,
             _ if pattern.starts_with("/v1/bundles/") => "?workflow=classified_flow",
             _ => "",
         };
@@ -300,6 +302,7 @@ fn no_route_returns_the_data_of_a_private_owner() {
         "/v1/workflows/shared".to_owned(),
         "/v1/runs?where=params.word.startsWith('class')".to_owned(),
         "/v1/runs?state=running".to_owned(),
+        format!("/v1/run-name{short_id}"),
     ];
     others.extend(indirect.clone());
     let leaks = |text: &str| {

@@ -56,7 +56,7 @@ pub(crate) async fn list(
 }
 
 /// Returns the artifact that the caller means. Refuses to guess between owners.
-async fn find(
+pub(crate) async fn find(
     sight: &Sight,
     caller: &Caller,
     (name, id): (String, String),

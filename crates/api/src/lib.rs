@@ -50,6 +50,7 @@ mod reference;
 mod reports;
 mod requests;
 mod routes;
+mod run_names;
 mod runs;
 mod scores;
 mod secrets;

@@ -26,8 +26,8 @@ use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
     aliases, artifacts, bundles, cluster, gates, inputs, interface, log_search, logs, openapi,
-    owners, pause, pools, reports, runs, scores, secrets, sign_in, sign_on, slots, stacks, store,
-    stream, sweeps, tasks, tokens, training, uploads, whose, workflows,
+    owners, pause, pools, reports, run_names, runs, scores, secrets, sign_in, sign_on, slots,
+    stacks, store, stream, sweeps, tasks, tokens, training, uploads, whose, workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -64,6 +64,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
     vec![
         get("/v1/runs", VIEWER, FILTERED, "List runs, newest first", to(runs::list)).query::<runs::ListQuery>().returns::<Page<RunSummary>>(),
         post("/v1/runs", AUTHOR, FILTERED, "Submit a run", to(runs::submit)).takes::<SubmitRun>().creates::<RunAccepted>().also(&[404, 429, 507]),
+        get("/v1/run-name", VIEWER, FILTERED, "Find the run that a short id, `last` or an alias names", to(run_names::find)).query::<FindRun>().returns::<FoundRun>().also(&[404, 409]),
         get("/v1/run-id", VIEWER, NO_OWNER, "Get an unused run id, so that a submission can be repeated safely", to(runs::draw_id)).query::<DrawRunId>().returns::<RunAccepted>(),
         get("/v1/runs/{run}", VIEWER, OF_RUN, "Show a run with its steps", to(runs::show)).returns::<RunDetail>(),
         delete("/v1/runs/{run}", AUTHOR, OF_RUN, "Delete a finished run with its history and logs", to(runs::delete)).returns::<Empty>(),

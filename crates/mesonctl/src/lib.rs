@@ -259,8 +259,8 @@ async fn run(mut cli: Cli, otherwise: Option<Command>) -> Result<(), Failure> {
             cli.command = otherwise;
         }
     }
-    if let Some(run) = named_run(&mut cli.command) {
-        *run = run_names::resolve(&client()?, run).await?;
+    if let Some((run, purpose)) = named_run(&mut cli.command) {
+        *run = run_names::resolve(&client()?, run, purpose).await?;
     }
     match cli.command {
         Command::Check(args) => {
@@ -372,25 +372,26 @@ async fn run(mut cli: Cli, otherwise: Option<Command>) -> Result<(), Failure> {
 }
 
 /// Returns the argument that names a run.
-fn named_run(command: &mut Command) -> Option<&mut String> {
-    match command {
-        Command::Status(args) => Some(&mut args.run),
-        Command::Logs(args) => Some(&mut args.run),
-        Command::Explain(args) => Some(&mut args.run),
-        Command::Metrics(args) => Some(&mut args.run),
-        Command::Cost(args) => Some(&mut args.run),
-        Command::Skip(args) => Some(&mut args.run),
-        Command::History(args) => Some(&mut args.run),
-        Command::Cancel(args) => args.run.as_mut(),
-        Command::Retry(args) => args.run.as_mut(),
-        Command::Pause(args) => args.target.run.as_mut(),
-        Command::Resume(target) => target.run.as_mut(),
-        Command::Stacks(args) => Some(&mut args.run),
-        Command::Checkpoint(args) => Some(&mut args.run),
-        Command::Approve(args) => Some(&mut args.step.run),
-        Command::Reject(step) => Some(&mut step.run),
-        _ => None,
-    }
+fn named_run(command: &mut Command) -> Option<(&mut String, run_names::Purpose)> {
+    use run_names::Purpose::{Change, Read};
+    Some(match command {
+        Command::Status(args) => (&mut args.run, Read),
+        Command::Logs(args) => (&mut args.run, Read),
+        Command::Explain(args) => (&mut args.run, Read),
+        Command::Metrics(args) => (&mut args.run, Read),
+        Command::Cost(args) => (&mut args.run, Read),
+        Command::History(args) => (&mut args.run, Read),
+        Command::Stacks(args) => (&mut args.run, Read),
+        Command::Checkpoint(args) => (&mut args.run, Read),
+        Command::Skip(args) => (&mut args.run, Change),
+        Command::Cancel(args) => (args.run.as_mut()?, Change),
+        Command::Retry(args) => (args.run.as_mut()?, Change),
+        Command::Pause(args) => (args.target.run.as_mut()?, Change),
+        Command::Resume(target) => (target.run.as_mut()?, Change),
+        Command::Approve(args) => (&mut args.step.run, Change),
+        Command::Reject(step) => (&mut step.run, Change),
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use crate::routing::{Leader, ShardCall, shard_call};
 use crate::runs::summary::{RunInfo, STUCK};
 
 /// Time limit for each shard with [`Coverage::Reachable`]. An election within a region is shorter.
-const REACHABLE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const REACHABLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Entries of the index of runs read at a time.
 const INDEX_PAGE: usize = 256;
 /// Maximum number of active runs per shard that are sorted for a list. If there are more, the list

@@ -55,6 +55,7 @@ mod replicas;
 mod residency;
 mod run_detail;
 mod run_filter;
+mod run_names;
 mod runs;
 mod secrets;
 mod shape;

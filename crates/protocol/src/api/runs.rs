@@ -95,6 +95,29 @@ pub struct RunAccepted {
     pub id: RunId,
 }
 
+/// `GET /v1/run-name`
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct FindRun {
+    /// An id, a short id, `last`, or an alias like `model@champion`.
+    pub name: String,
+    /// Limits `last` to the runs of this workflow.
+    pub workflow: Option<String>,
+    /// Leave out shards that cannot be reached, and name them in `missing`. Otherwise they are an error. Do not change a run that was found so.
+    #[serde(default)]
+    pub partial: bool,
+}
+
+/// The response to [`FindRun`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FoundRun {
+    /// `None`: no run has this id or short id.
+    pub id: Option<RunId>,
+    /// The shards that were not searched. The name may mean one of their runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<super::MissingShard>,
+}
+
 /// `GET /v1/run-id`. Returns a new id in a [`RunAccepted`]. A client that submits a run with this
 /// id can safely repeat the request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]

@@ -7,7 +7,7 @@ import time
 
 from . import MesonError
 from ._client import reasons, takeover
-from ._client.run_names import resolve
+from ._client.run_names import resolve, resolve_for_reading
 from ._client.terminal import plain
 from .client import Client, path
 from .results import StepResult
@@ -32,10 +32,12 @@ class Run:
     """A run on the cluster. `meson.Run("k3x9ab")` finds one by its id or short id, and `meson.Run("last")` your newest."""
 
     _warned: tuple[str, ...] = ()
+    _doubtful_name: str | None = None
 
     def __init__(self, id: str, client: Client | None = None) -> None:
         self._client = client or Client()
-        self.id = resolve(self._client, id)
+        self.id, is_certain = resolve_for_reading(self._client, id)
+        self._doubtful_name = None if is_certain else id
 
     def __repr__(self) -> str:
         return f"<run {self.id}: {self.state}, {self.url}>"
@@ -135,7 +137,7 @@ class Run:
 
     def cancel(self, reason: str = "", *, force: bool = False) -> None:
         """Cancels the run, and kills its tasks. With `force`, also its cleanup steps."""
-        self._client.post(path("runs", self.id, "cancel"), {"reason": reason, **({"force": True} if force else {})})
+        self._client.post(path("runs", self._certain_id(), "cancel"), {"reason": reason, **({"force": True} if force else {})})
 
     @property
     def params(self) -> dict[str, Any]:
@@ -158,7 +160,7 @@ class Run:
             step: Start afresh from this step, even if it has succeeded.
             where: Repeat only the iterations for which this expression is true.
         """
-        self._client.post(path("runs", self.id, "retry"), {"from": step, "where": where})
+        self._client.post(path("runs", self._certain_id(), "retry"), {"from": step, "where": where})
         return self
 
     def promote(
@@ -172,7 +174,7 @@ class Run:
         """
         from ._client.aliases import promote
 
-        return promote(self._client, self.id, alias, step, output, None if iteration is None else str(iteration))
+        return promote(self._client, self._certain_id(), alias, step, output, None if iteration is None else str(iteration))
 
     def checkpoint(
         self, step: str, *, iteration: int | str | None = None, rank: int = 0, to: str | Path | None = None
@@ -190,6 +192,14 @@ class Run:
         views = [view] if view["iterations"] is None else self._iterations(step)
         chosen = [it for it in views if iteration is None or it.get("iteration") == str(iteration)]
         return fetch(self._client, step, chosen, rank, to)
+
+    def _certain_id(self) -> str:
+        """Returns the id for a change. Fails if the name was resolved without some shards, and may mean another run."""
+        name = self._doubtful_name
+        if name and (found := resolve(self._client, name)) != self.id:
+            raise MesonError(f"cannot choose a run: {name} has meant {self.id}, and now means {found}; use a full id")
+        self._doubtful_name = None
+        return self.id
 
     def _step(self, step: str) -> dict[str, Any]:
         views: dict[str, dict[str, Any]] = {view["name"]: view for view in self._view()["steps"]}

@@ -205,7 +205,7 @@ class Workflow:
             repeat: With `from_run`: the names of steps that run again in any case, with the steps after them.
             reuse: With `from_run`: the names of steps whose results or checkpoints are taken in spite of changes.
         """
-        earlier = getattr(from_run, "id", from_run)
+        earlier = from_run._certain_id() if hasattr(from_run, "_certain_id") else getattr(from_run, "id", from_run)
         if earlier is not None and not (earlier and isinstance(earlier, str)):
             raise MesonError(f"cannot continue {from_run!r}; pass a run from submit(), or its id, as from_run")
         if keep_checkpoints and not (earlier or "from" in self._run):

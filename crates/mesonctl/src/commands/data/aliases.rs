@@ -186,7 +186,10 @@ async fn set_to_any(
     }
     let found = async {
         client
-            .get(&run_path(&run_names::resolve(client, &id).await?)?, &[])
+            .get(
+                &run_path(&run_names::resolve(client, &id, run_names::Purpose::Change).await?)?,
+                &[],
+            )
             .await
     };
     let RunDetail { run, .. } = found.await.map_err(|failure: Failure| match refusal {

@@ -99,7 +99,7 @@ impl NamedVersion {
             }
             found => return found,
         };
-        let Ok(run) = run_names::resolve(client, id).await else {
+        let Ok(run) = run_names::resolve(client, id, run_names::Purpose::Read).await else {
             return Err(missing);
         };
         let mut found = all(client, Some(name.to_owned())).await?;

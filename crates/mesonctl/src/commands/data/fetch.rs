@@ -42,7 +42,7 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
     if args.run.contains('@') && args.step.is_none() && args.output.is_none() {
         return of_alias(client, args.run, args.to).await;
     }
-    let id = run_names::resolve(client, &args.run).await?;
+    let id = run_names::resolve(client, &args.run, run_names::Purpose::Read).await?;
     let RunDetail { run, .. } = client.get(&run_path(&id)?, &[]).await?;
     let (mut found, mut object) = (Vec::new(), None);
     for view in &run.steps {

@@ -147,7 +147,10 @@ pub(crate) async fn delete(client: &Client, args: DeleteArgs, json: bool) -> Res
     let Some(run) = args.run else {
         return change_all(client, Action::Delete, args.condition, args.yes, json).await;
     };
-    let (name, run) = (&run, run_names::resolve(client, &run).await?);
+    let (name, run) = (
+        &run,
+        run_names::resolve(client, &run, run_names::Purpose::Change).await?,
+    );
     if name.contains('@') {
         return Err(Failure::input(format!(
             "cannot delete {name}: it can mean the alias or its run; use `mesonctl alias delete {name}` or `mesonctl delete {run}`"

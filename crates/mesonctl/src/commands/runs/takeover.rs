@@ -10,7 +10,7 @@ use meson_protocol::api::{ClusterView, RunDetail, SubmitRun};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::run_names::resolve_in;
+use super::run_names::{Purpose, resolve_in};
 use crate::api::client::Client;
 use crate::failure::Failure;
 use crate::output::values;
@@ -69,7 +69,15 @@ impl FromArgs {
             ));
         }
         let from = match &self.from {
-            Some(name) => Some(resolve_in(client, name, Some(&request.definition.name)).await?),
+            Some(name) => Some(
+                resolve_in(
+                    client,
+                    name,
+                    Some(&request.definition.name),
+                    Purpose::Change,
+                )
+                .await?,
+            ),
             None => None,
         };
         let from = from.as_deref().map(str::parse).transpose();

@@ -38,7 +38,7 @@ pub(crate) async fn fetch(
         Err(failure) => matches!(failure, Failure::Input(_)),
     };
     if is_unknown
-        && let Ok(id) = run_names::resolve(client, name).await
+        && let Ok(id) = run_names::resolve(client, name, run_names::Purpose::Read).await
         && let Ok(detail) = client.get::<RunDetail>(&run_path(&id)?, &[]).await
     {
         let owner = owner.unwrap_or(detail.run.owner);

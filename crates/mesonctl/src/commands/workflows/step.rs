@@ -13,6 +13,7 @@ use crate::api::client::Client;
 use crate::api::paths::{run_path, valid_name};
 use crate::commands::runs::gates::{parameter, value};
 use crate::commands::runs::logs::{self, LogFilter};
+use crate::commands::runs::run_names;
 use crate::commands::runs::takeover::Printed;
 use crate::commands::runs::watch;
 use crate::commands::workflows::compile;
@@ -59,7 +60,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     let refuse = |error: alone::AloneError| Failure::input(error.to_string());
     let needs = alone::needs(&compiled.definition, &step).map_err(refuse)?;
     if let Some(run) = from {
-        let run = crate::commands::runs::run_names::resolve(client, &run).await?;
+        let run = run_names::resolve(client, &run, run_names::Purpose::Change).await?;
         let detail: RunDetail = client.get(&run_path(&run)?, &[]).await?;
         confine_like(client, &run, &mut compiled.definition).await?;
         for name in needs {

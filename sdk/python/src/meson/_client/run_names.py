@@ -1,80 +1,40 @@
-"""Finds the run that a short id, `last` or an alias names. `run_names.rs` of mesonctl has the same rules."""
+"""Asks a coordinator for the run that a short id, `last` or an alias names."""
 
 from __future__ import annotations
 
-import json
-import re
-
-from .. import MesonError
+from .._runtime.warning import warn_user
 from ..client import ApiError, Client, path
-from .whose import is_own
 
 # A generated id has at least this many characters after the name of its workflow.
 _GENERATED = 12
-# A short id has at least this many of them.
-_SHORTEST = 4
-# Runs that the error about an ambiguous id names.
-_NAMED = 5
 
 
 def resolve(client: Client, name: str, only: str = "") -> str:
-    """Returns the full id. A run with exactly this id comes first, unless it has another owner: users choose ids.
+    """Returns the full id, or the name if no run has it. Fails if an unavailable shard may have the run.
 
     `only` limits `last` to a workflow.
     """
-    if "@" in name:
-        return _of_alias(client, name)
+    return _ask(client, name, {"workflow": only} if only else {})[0]
+
+
+def resolve_for_reading(client: Client, name: str) -> tuple[str, bool]:
+    """Does the same with the available shards. Also returns whether the id is certain."""
+    return _ask(client, name, {"partial": "true"})
+
+
+def _ask(client: Client, name: str, query: dict[str, str]) -> tuple[str, bool]:
     workflow, _, end = name.rpartition("-")
-    if len(end) < _SHORTEST or (workflow and len(end) >= _GENERATED) or not re.fullmatch("[A-Za-z0-9_-]+", name):
-        return name
-    foreign = []
+    if "@" not in name and ("." in name or (workflow and len(end) >= _GENERATED)):
+        return name, True
     try:
-        if is_own(client, client.get(path("runs", name))["owner"]):
-            return name
-        foreign.append(name)
+        found = client.get(path("run-name"), {"name": name, **query})
     except ApiError as error:
-        if error.status != 404:
+        if error.code != "no_such_route":
             raise
-    if name == "last":
-        return _last(client, only)
-    pattern = f"{'^' if workflow else '-'}{name}[^-]{{{max(0, _GENERATED - len(end))},}}$"
-    found = _ids(client, f"id.contains('{name}') && id.matches('{pattern}')", _NAMED) + foreign
-    if len(found) > 1:
-        raise MesonError(f"cannot choose a run: {name} is short for {', '.join(found)}; use more characters")
-    # The next request reports a missing run.
-    return found[0] if found else name
+        from . import run_names_5
 
-
-def _of_alias(client: Client, alias: str) -> str:
-    """Returns the run that has produced the version of an alias."""
-    artifact, _, label = alias.partition("@")
-    version = client.get(path("artifacts", artifact, f"@{label}"))
-    if version["run"] == version["step"] == "upload":
-        problem = "its version is an upload; use the id of a run"
-    elif not is_own(client, version["owner"]):
-        problem = f"only another owner has this alias; if you mean that one, use the id {version['run']}"
-    else:
-        return str(version["run"])
-    raise MesonError(f"cannot find the run of {alias}: {problem}")
-
-
-def _last(client: Client, workflow: str) -> str:
-    token = client.get(path("session"))["name"] or None
-    only, of = (f" && workflow == {json.dumps(workflow)}", f" of {workflow}") if workflow else ("", "")
-    found = _ids(client, f"started_by == {json.dumps(token)} && !called{only}", 1)
-    if not found:
-        raise MesonError(
-            f"cannot find your last run{of}: you have not started one with this token; use the id of a run"
-        )
-    return found[0]
-
-
-def _ids(client: Client, condition: str, limit: int) -> list[str]:
-    found: list[str] = []
-    query: dict[str, object] = {"where": condition, "limit": limit}
-    while True:
-        page = client.get(path("runs"), query)
-        found += [run["id"] for run in page["items"]]
-        if len(found) >= limit or not page.get("next"):
-            return found
-        query["after"] = page["next"]
+        return run_names_5.resolve(client, name, query.get("workflow", "")), True
+    missing = found.get("missing")
+    if missing:
+        warn_user(f"{name} may mean a run in an unavailable shard: {missing[0]['reason']}")
+    return found["id"] or name, not missing

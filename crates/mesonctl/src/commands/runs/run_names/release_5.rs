@@ -1,28 +1,21 @@
-//! Finds the run that a short id, `last` or an alias names. `_client/run_names.py` has the same rules.
+//! Resolves names for coordinators of release 0.5, which lack the route. A client meets them during an upgrade.
 
 use meson_protocol::api::ArtifactView;
 use serde_json::{Value, json};
 
+use super::GENERATED;
 use crate::api::client::Client;
 use crate::api::paths::{run_path, valid_name};
 use crate::api::whose;
 use crate::commands::runs::{RunFilter, list};
 use crate::failure::Failure;
 
-/// A generated id has at least this many characters after the name of its workflow.
-const GENERATED: usize = 12;
-/// A short id has at least this many of them.
+/// A short id has at least this many characters.
 const SHORTEST: usize = 4;
 /// Runs that the error about an ambiguous id names.
 const NAMED: usize = 5;
 
-/// Returns the full id. A run with exactly this id comes first, unless it has another owner: users can choose ids.
-pub(crate) async fn resolve(client: &Client, name: &str) -> Result<String, Failure> {
-    resolve_in(client, name, None).await
-}
-
-/// Does the same. With a `workflow`, `last` is a run of that workflow.
-pub(crate) async fn resolve_in(
+pub(super) async fn resolve(
     client: &Client,
     name: &str,
     workflow: Option<&str>,
