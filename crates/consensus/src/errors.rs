@@ -6,10 +6,26 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use nix::errno::Errno;
+
 use crate::ids::{ClusterId, NodeId, Term};
 
 /// The remedy for a node with data that cannot be trusted.
 pub(crate) const REPLACE: &str = "a cluster repairs the node when it starts; restore a single node from a backup or a copy; see docs/operations/runbooks/node-repair.md";
+
+/// Returns whether an error of a read shows that the disk has lost data.
+///
+/// A bad sector gives `EIO`, and so does a wrong checksum on ZFS and Btrfs. ext4 and XFS return `EBADMSG` for a wrong checksum of
+/// their own data, and `EUCLEAN` if that is inconsistent. Their sources call these `EFSBADCRC` and `EFSCORRUPTED`.
+#[must_use]
+pub fn is_lost_data(error: &io::Error) -> bool {
+    match error.raw_os_error().map(Errno::from_raw) {
+        Some(Errno::EIO | Errno::EBADMSG) => true,
+        #[cfg(target_os = "linux")]
+        Some(Errno::EUCLEAN) => true,
+        _ => false,
+    }
+}
 
 /// Why a data directory could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -96,6 +112,17 @@ impl OpenError {
         }
     }
 
+    /// Converts the error of a read.
+    pub(crate) fn read(dir: &Path, action: &str, source: io::Error) -> Self {
+        if !is_lost_data(&source) {
+            return Self::io(dir, action, source);
+        }
+        Self::Damaged {
+            dir: dir.to_owned(),
+            reason: format!("cannot {action}: {source}"),
+        }
+    }
+
     pub(crate) fn io(dir: &Path, action: impl Into<String>, source: io::Error) -> Self {
         Self::Io {
             action: action.into(),
@@ -119,8 +146,12 @@ pub enum FileError {
 }
 
 impl FileError {
-    pub(crate) fn unreadable(path: &Path, cause: &impl std::error::Error) -> Self {
-        Self::Unreadable(format!("cannot read {}: {cause}", path.display()))
+    pub(crate) fn unreadable(path: &Path, cause: &io::Error) -> Self {
+        let text = format!("cannot read {}: {cause}", path.display());
+        match is_lost_data(cause) {
+            true => Self::Damaged(text),
+            false => Self::Unreadable(text),
+        }
     }
 
     pub(crate) fn at(self, dir: &Path) -> OpenError {

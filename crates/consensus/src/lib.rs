@@ -100,7 +100,7 @@ mod traffic;
 mod view;
 
 pub use blocking::{block_this_thread, blocking, pause_after};
-pub use errors::{DAMAGE_RUNBOOK, FileError, OpenError, ProposeError, ReadError};
+pub use errors::{DAMAGE_RUNBOOK, FileError, OpenError, ProposeError, ReadError, is_lost_data};
 pub use failure::{Failure, FailureKind};
 pub use ids::{ClusterId, FolderId, LogIndex, NodeId, ShardId, Term, shard_of};
 pub use leadership::Leadership;

@@ -1,10 +1,10 @@
 //! Decides which errors of the database are damage, and finds the damaged file.
 //!
-//! Damage is a wrong checksum, a block that cannot be decoded, or a missing file. An I/O error may pass, and a value that does
-//! not deserialize may be the same on all nodes. So neither counts.
+//! Damage is a wrong checksum, a block that cannot be decoded, a missing file, or a file that the disk fails to read twice. Other
+//! I/O errors may pass, and a value that does not deserialize may be the same on all nodes. So neither counts.
 
 use std::{
-    io::ErrorKind,
+    io::{self, ErrorKind},
     path::{Path, PathBuf},
     sync::{Mutex, OnceLock},
 };
@@ -14,7 +14,7 @@ use fjall::{Error, LsmError};
 use super::{KEYSPACES, StoreError, dir, journal, lock, seal, tables};
 use crate::{
     blocking::paced,
-    errors::{DAMAGE_RUNBOOK, FileError, OpenError},
+    errors::{DAMAGE_RUNBOOK, FileError, OpenError, is_lost_data},
 };
 
 type Reaction = Box<dyn Fn(&str) + Send + Sync>;
@@ -33,7 +33,10 @@ pub(crate) struct Damage {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Evidence {
     Nothing,
+    /// It causes one search.
     Suspicion,
+    /// It causes a search each time, because the disk may have got worse.
+    FailedRead,
     Proof,
 }
 
@@ -44,6 +47,7 @@ fn evidence(error: &Error) -> Evidence {
             ErrorKind::NotFound | ErrorKind::UnexpectedEof | ErrorKind::InvalidInput => {
                 Evidence::Suspicion
             }
+            _ if is_lost_data(error) => Evidence::FailedRead,
             _ => Evidence::Nothing,
         },
         Error::JournalRecovery(_)
@@ -110,7 +114,7 @@ impl Damage {
             return None;
         }
         let mut has_searched = lock(&self.has_searched);
-        if self.found().is_none() && (evidence == Evidence::Proof || !*has_searched) {
+        if self.found().is_none() && (evidence != Evidence::Suspicion || !*has_searched) {
             *has_searched = true;
             match tables::check(&self.database) {
                 Err(FileError::Damaged(reason)) => self.report(&reason),
@@ -143,7 +147,7 @@ impl Damage {
     }
 
     async fn read_files(&self, with_journal: bool) -> Result<(), FileError> {
-        let stopped = |error| FileError::unreadable(&self.database, &error);
+        let stopped = |error| FileError::unreadable(&self.database, &io::Error::other(error));
         let database = self.database.clone();
         let listed = paced(move || {
             // A folder that is not mounted is not damaged.
@@ -202,7 +206,7 @@ pub fn check_directory(root: &Path) -> Result<(), OpenError> {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, io, sync::Arc};
+    use std::{fs, sync::Arc};
 
     use super::*;
     use crate::{
@@ -285,6 +289,46 @@ mod tests {
         assert_eq!(found(Error::Io(ErrorKind::StorageFull.into())), None);
         flip(&table, 40);
         assert_names(found(Error::Poisoned).unwrap(), &table);
+    }
+
+    /// Lets each read at the start of a file fail with `EIO`, because no process has memory there.
+    #[cfg(target_os = "linux")]
+    fn break_sector(path: &Path) -> io::Error {
+        fs::remove_file(path).unwrap();
+        std::os::unix::fs::symlink("/proc/self/mem", path).unwrap();
+        fs::read(path).unwrap_err()
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn table_that_the_disk_cannot_read_is_damaged() {
+        let root = tempfile::tempdir().unwrap();
+        let (store, table) = with_table(root.path());
+        let passing = io::Error::from(nix::errno::Errno::EIO);
+        store.damage.convert("read", Error::Io(passing));
+        assert_eq!(store.damage.found(), None);
+
+        store
+            .damage
+            .convert("read", Error::Io(break_sector(&table)));
+        assert_names(store.damage.found().unwrap(), &table);
+        let scrubbed = store.damage.scrub(false).await;
+        assert!(
+            matches!(scrubbed, Err(FileError::Damaged(_))),
+            "{scrubbed:?}"
+        );
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn directory_that_the_disk_cannot_read_is_damaged() {
+        for file in ["identity", "db/keyspaces/3/current"] {
+            let root = tempfile::tempdir().unwrap();
+            drop(with_table(root.path()));
+            break_sector(&root.path().join("node").join(file));
+            let error = open(root.path()).map(drop).unwrap_err();
+            assert!(error.damage().is_some(), "{file}: {error}");
+        }
     }
 
     #[test]

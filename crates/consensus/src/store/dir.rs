@@ -119,7 +119,7 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
 
 /// Checks that a node's folder is not marked as unfit, and has its parts.
 pub(super) fn check_parts(dir: &Path, node: &Path) -> Result<(), OpenError> {
-    let io = |action: &'static str| move |source| OpenError::io(dir, action, source);
+    let io = |action: &'static str| move |source| OpenError::read(dir, action, source);
     match fs::read_to_string(node.join(UNFIT)) {
         Ok(reason) => {
             return Err(OpenError::Unfit {
@@ -263,7 +263,7 @@ pub(super) fn check(dir: &Path, node: &Path, options: &Options) -> Result<Identi
     };
     let text = fs::read(node.join("identity")).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => damaged("node/identity is missing".to_owned()),
-        _ => OpenError::io(dir, "read the identity", error),
+        _ => OpenError::read(dir, "read the identity", error),
     })?;
     let unreadable =
         |error: serde_json::Error| damaged(format!("node/identity cannot be read: {error}"));

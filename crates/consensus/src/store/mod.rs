@@ -243,7 +243,7 @@ impl Store {
             return Err(error.at(root));
         }
         let refused = |error: journal::Error| match error {
-            journal::Error::Io(source) => OpenError::io(root, "check the journal", source),
+            journal::Error::Io(source) => OpenError::read(root, "check the journal", source),
             error => OpenError::Damaged {
                 dir: root.to_owned(),
                 reason: error.to_string(),

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+const READ: &str = "read";
+
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} {}: {source}", .path.display())]
 pub struct FileError {
@@ -16,9 +18,12 @@ pub struct FileError {
 }
 
 impl FileError {
-    /// Returns the problem if the file was read, and has invalid content.
+    /// Returns the problem if the file has invalid content, or the disk has lost it.
     #[must_use]
     pub fn damage(&self) -> Option<String> {
+        if self.action == READ && meson_consensus::is_lost_data(&self.source) {
+            return Some(self.to_string());
+        }
         let cause = self.source.get_ref()?.downcast_ref::<serde_json::Error>()?;
         Some(format!("{} is damaged: {cause}", self.path.display()))
     }
@@ -29,12 +34,12 @@ impl FileError {
 /// # Errors
 /// It cannot be read, or is damaged.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
-    if !path.exists() {
-        return Ok(None);
-    }
-    let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
+    let read = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => read.and_then(|text| Ok(serde_json::from_slice(&text)?)),
+    };
     read.map(Some).map_err(|source| FileError {
-        action: "read",
+        action: READ,
         path: path.to_owned(),
         source,
     })

@@ -120,7 +120,11 @@ fn set_aside(data: &Path, options: &Options) -> Result<PathBuf, BootstrapError> 
         for entry in fs::read_dir(data)? {
             let entry = entry?;
             if entry.path().extension().is_some_and(|it| it == "json") {
-                fs::copy(entry.path(), aside.join(entry.file_name()))?;
+                match fs::read(entry.path()) {
+                    // That may be the reason for the repair.
+                    Err(error) if meson_consensus::is_lost_data(&error) => {}
+                    read => fs::write(aside.join(entry.file_name()), read?)?,
+                }
             }
         }
         Ok(())
