@@ -81,6 +81,7 @@ rules:
   - { apiGroups: [""], resources: [pods], verbs: [create, get, list, watch, patch, delete] }
   - { apiGroups: [""], resources: [secrets], verbs: [create, get, delete] }
   - { apiGroups: [""], resources: [configmaps], verbs: [create, get, list, watch, patch, delete] }
+  - { apiGroups: [""], resources: [events], verbs: [list] }
 ---
 # Source: meson/templates/rights.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -473,10 +473,6 @@ def test_broken_node_is_set_aside_until_a_probe_succeeds(admin):
         admin.write("pool.toml", 'nodes.general = { count = 2, cpus = 0.6, mem = "4g" }')
         admin(f"helm install meson {CHART} --wait --set {VALUES},coordinators=1 --set-file pool=pool.toml")
         with connected(admin):
-            # An exclusion is required only after a Pod on another node. This step fails, so it leaves no worker.
-            step = 'command(name = "s", run = "false", retries = 0, resources = {"cpus": 0.1})'
-            admin.write("w.star", f'workflow(name = "w", flow = {step})')
-            admin.steps(admin("mesonctl run w.star"))
             with preferred_second_node(admin):
                 # On this node, the image lacks the executor.
                 admin(f"{images} tag --force localhost/steps:1 localhost/meson:1")

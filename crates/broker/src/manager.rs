@@ -248,6 +248,8 @@ pub enum Event {
     Located { task: TaskId, host: String },
     /// The manager's own name for that machine. It precedes the final update, also if the task never starts.
     OnNode { task: TaskId, node: String },
+    /// That machine cannot start the task. It precedes the final update, which counts against no limit.
+    NodeFailed { task: TaskId, message: String },
     /// It is unknown whether these tasks were launched. The broker reconciles them at once.
     LaunchUncertain(Vec<TaskId>),
     /// The manager has lost contact with an agent.

@@ -4,16 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Event, Pod};
 use meson_broker::manager::{LaunchTask, TaskFailure, TaskReport, TaskUpdate};
-use meson_core::ids::{RunId, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
 use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::pod::PodResult;
 
+use crate::exclusion::Stranded;
 use crate::nodes::Use;
 use crate::objects::{EXCLUDED, Note, name, note};
+use crate::sandbox;
 use crate::verdict::{State, state};
 
 /// A final update that is not acknowledged is reported again after this time.
@@ -26,12 +28,8 @@ const END_WITHIN: Duration = Duration::from_secs(180);
 const NODE_WITHIN: Duration = Duration::from_secs(3);
 /// After this time, other Pods may pass a waiting one. It may fit on no node, for example because of its volumes.
 const PASS_AFTER: Duration = Duration::from_secs(300);
-/// A Pod that excludes nodes and suits no other one ends after this time. An autoscaler may add a node before.
-const EXCLUDE_FOR: Duration = Duration::from_secs(600);
-/// For this time afterwards, new Pods of its step exclude no nodes.
-const LIFT_FOR: Duration = Duration::from_secs(600);
-/// If other nodes lack room, the Pod ends after this time. They may be too small even when they are empty.
-const EXCLUDE_WHILE_FULL: Duration = Duration::from_secs(6 * 3600);
+/// How long a Pod may have a node without a sandbox. The cause is examined again at this interval.
+const SANDBOX_WITHIN: Duration = Duration::from_secs(300);
 
 /// Something to do.
 #[derive(Debug, Clone, PartialEq)]
@@ -51,7 +49,17 @@ pub(crate) enum Action {
     Forbid(TaskId),
     /// Read the result from the artifact store, by its digest.
     Fetch(TaskId, String),
+    /// Read the events of a Pod that has no sandbox.
+    Examine(TaskId),
+    /// Tell the broker that the node of this Pod cannot start it, and why.
+    BlameNode(TaskId, String),
     Report(TaskUpdate),
+}
+
+/// Why the namespace does not accept a Pod now.
+pub(crate) enum Hold {
+    Quota(String),
+    Blocked(String),
 }
 
 struct Attempt {
@@ -64,8 +72,10 @@ struct Attempt {
     uid: Option<String>,
     killed: bool,
     excludes_nodes: bool,
-    /// Why the namespace does not accept its Pod now.
-    quota: Option<String>,
+    /// Only while its Pod has a node without a sandbox: when to look for the cause.
+    examine_at: Option<Timestamp>,
+    may_wait_for_volume: bool,
+    hold: Option<Hold>,
     /// When this session first saw that the Pod is deleted.
     deleted_at: Option<Timestamp>,
     /// The final update, until it is acknowledged.
@@ -79,15 +89,14 @@ struct Attempt {
 #[derive(Default)]
 pub(crate) struct Attempts {
     all: BTreeMap<TaskId, Attempt>,
-    /// The steps whose Pods exclude no nodes, and until when.
-    lifted: BTreeMap<(RunId, String), Timestamp>,
+    pub(crate) stranded: Stranded,
 }
 
 impl Attempts {
     /// Starts an attempt.
     pub(crate) fn launch(
         &mut self,
-        mut task: LaunchTask,
+        task: LaunchTask,
         place: &str,
         now: Timestamp,
         actions: &mut Vec<Action>,
@@ -95,10 +104,6 @@ impl Attempts {
         if self.all.contains_key(&task.task) {
             tracing::warn!(task = %task.task, "ignored a second launch");
             return;
-        }
-        let step = (task.task.run.clone(), task.task.step.clone());
-        if self.lifted.contains_key(&step) {
-            task.excluded.clear();
         }
         let attempt = Attempt::new(place, task.resources, now);
         self.all.insert(task.task.clone(), attempt);
@@ -108,11 +113,32 @@ impl Attempts {
         });
     }
 
-    /// Handles an attempt whose Pod must wait for a quota.
-    pub(crate) fn exceeds_quota(&mut self, task: &TaskId, quota: &str, actions: &mut Vec<Action>) {
+    /// Handles an attempt whose Pod cannot be created yet.
+    pub(crate) fn held(&mut self, task: &TaskId, hold: Hold, actions: &mut Vec<Action>) {
         if let Some(attempt) = self.all.get_mut(task) {
-            attempt.quota = Some(quota.to_owned());
+            attempt.hold = Some(hold);
             actions.push(report(task, Some(attempt), attempt.report(task)));
+        }
+    }
+
+    /// Returns why Pods are blocked.
+    pub(crate) fn blocks(&self) -> BTreeSet<&str> {
+        let waiting = self.all.values().filter(|it| it.state.is_none());
+        let blocks = waiting.filter_map(|it| match &it.hold {
+            Some(Hold::Blocked(why)) => Some(why.as_str()),
+            _ => None,
+        });
+        blocks.collect()
+    }
+
+    /// Handles the events of a Pod after [`Action::Examine`].
+    pub(crate) fn examined(&mut self, task: &TaskId, events: &[Event], actions: &mut Vec<Action>) {
+        if let Some(attempt) = self.all.get_mut(task).filter(|it| it.lacks_sandbox())
+            && let Some(fault) = sandbox::fault(events, attempt.may_wait_for_volume)
+        {
+            let message = format!("the Pod got no sandbox on its node: {fault}");
+            attempt.ended(task, TaskReport::Failed(TaskFailure::not_started(&message)));
+            actions.push(Action::BlameNode(task.clone(), message));
         }
     }
 
@@ -145,6 +171,9 @@ impl Attempts {
         attempt.uid.clone_from(&pod.metadata.uid);
         let notes = pod.metadata.annotations.as_ref();
         attempt.excludes_nodes = notes.is_some_and(|it| it.contains_key(EXCLUDED));
+        let examine_at = attempt.examine_at.unwrap_or(now.after(SANDBOX_WITHIN));
+        attempt.examine_at = sandbox::is_missing(pod).then_some(examine_at);
+        attempt.may_wait_for_volume = sandbox::may_wait_for_volume(pod);
         if attempt.removed || attempt.end.is_some() {
             return Some(task);
         }
@@ -293,22 +322,25 @@ impl Attempts {
 
     /// Decides what is due.
     pub(crate) fn decide(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
-        self.lifted.retain(|_, until| now < *until);
         for (task, attempt) in &mut self.all {
-            if let Some(is_full) = attempt.stranded(now) {
-                if !is_full {
-                    let step = (task.run.clone(), task.step.clone());
-                    self.lifted.insert(step, now.after(LIFT_FOR));
-                }
+            if let Some(State::Unscheduled(Some(why))) = &attempt.state
+                && attempt.excludes_nodes
+                && attempt.is_open()
+                && self
+                    .stranded
+                    .gives_up(task, why, now.since(attempt.since), now)
+            {
                 let failure = TaskFailure::not_started(
                     "the Pod excluded the nodes on which launches fail, and found no other one",
                 );
                 attempt.ended(task, TaskReport::Failed(failure));
             }
+            if attempt.lacks_sandbox() && attempt.examine_at.is_some_and(|it| now >= it) {
+                attempt.examine_at = Some(now.after(SANDBOX_WITHIN));
+                actions.push(Action::Examine(task.clone()));
+            }
             if let Some(State::Starting(Some(problem))) = &attempt.state
-                && attempt.end.is_none()
-                && !attempt.killed
-                && !attempt.removed
+                && attempt.is_open()
                 && (problem.permanent || now.since(attempt.since) >= START_WITHIN)
             {
                 let failure = TaskFailure::new(
@@ -378,7 +410,9 @@ impl Attempt {
             uid: None,
             killed: false,
             excludes_nodes: false,
-            quota: None,
+            examine_at: None,
+            may_wait_for_volume: false,
+            hold: None,
             deleted_at: None,
             end: None,
             reported_at: None,
@@ -386,22 +420,12 @@ impl Attempt {
         }
     }
 
-    /// If the Pod has waited too long with its exclusions, returns whether other nodes lack room.
-    fn stranded(&self, now: Timestamp) -> Option<bool> {
-        let Some(State::Unscheduled(Some(why))) = &self.state else {
-            return None;
-        };
-        if !self.excludes_nodes || self.end.is_some() || self.killed || self.removed {
-            return None;
-        }
-        let is_full = why.contains("Insufficient ") || why.contains("Too many pods");
-        let limit = if is_full {
-            EXCLUDE_WHILE_FULL
-        } else {
-            EXCLUDE_FOR
-        };
-        // A Pod behind a scheduling gate has another message, and keeps its place in that queue.
-        (why.contains("nodes are available") && now.since(self.since) >= limit).then_some(is_full)
+    fn is_open(&self) -> bool {
+        self.end.is_none() && !self.killed && !self.removed
+    }
+
+    fn lacks_sandbox(&self) -> bool {
+        self.is_open() && self.examine_at.is_some() && self.state == Some(State::Starting(None))
     }
 
     fn is_overdue(&self, now: Timestamp) -> bool {
@@ -432,11 +456,14 @@ impl Attempt {
                 queued(&format!("cannot start: {}", problem.message), false)
             }
             Some(State::Starting(None)) => queued(
-                "waits for its images or volumes; `kubectl describe pod` shows which",
+                "waits for its volumes, network or images; `kubectl describe pod` shows which",
                 false,
             ),
-            None => match &self.quota {
-                Some(quota) => queued(&format!("waits for a quota: {quota}"), true),
+            None => match &self.hold {
+                Some(Hold::Quota(quota)) => queued(&format!("waits for a quota: {quota}"), true),
+                Some(Hold::Blocked(why)) => {
+                    queued(&format!("waits until Kubernetes accepts it: {why}"), false)
+                }
                 None => queued("is not created yet", false),
             },
         }
@@ -626,37 +653,45 @@ mod tests {
     }
 
     #[test]
-    fn pod_that_excludes_its_only_node_is_planned_again() {
-        for (why, limit, kept) in [
-            ("node(s) were unschedulable", EXCLUDE_FOR, 0),
-            ("Insufficient cpu", EXCLUDE_WHILE_FULL, 1),
+    fn pod_without_a_sandbox_is_replaced_unless_it_has_a_volume() {
+        for (volume, replaced) in [
+            (json!({"emptyDir": {}}), 1),
+            (json!({"csi": {"driver": "s3"}}), 0),
         ] {
             let (mut attempts, mut actions) = (Attempts::default(), Vec::new());
-            let text = serde_json::to_string(&pod("unschedulable")).unwrap();
-            let mut pod: Pod =
-                serde_json::from_str(&text.replace("Insufficient cpu", why)).unwrap();
-            let notes = pod.metadata.annotations.get_or_insert_default();
-            notes.insert(EXCLUDED.to_owned(), "n1".to_owned());
+            let mut pod = pod("initializing");
+            let conditions = pod.status.as_mut().unwrap().conditions.as_mut().unwrap();
+            assert_eq!(conditions[0].type_, "PodReadyToStartContainers");
+            conditions[0].status = "False".to_owned();
+            pod.spec.as_mut().unwrap().volumes =
+                Some(vec![serde_json::from_value(volume).unwrap()]);
             attempts.seen(&pod, NOW, &mut Vec::new());
-            let due = NOW.after(limit);
+            let due = NOW.after(SANDBOX_WITHIN);
             attempts.decide(due.before(Duration(1)), &mut actions);
             assert_eq!(actions, []);
             attempts.decide(due, &mut actions);
-            let [TaskReport::Failed(failure)] = reports(&actions)[..] else {
-                panic!("{actions:?}")
-            };
-            assert_eq!(failure.cause, FailureCause::NotStarted);
-            let next = LaunchTask {
-                task: "r-1.a.2".parse().unwrap(),
-                excluded: vec!["n1".to_owned()],
-                ..launch()
-            };
-            attempts.launch(next, "cpu-1", due, &mut actions);
-            let Some(Action::Create { task, .. }) = actions.last() else {
-                panic!("{actions:?}")
-            };
-            assert_eq!(task.excluded.len(), kept);
+            assert_eq!(actions, [Action::Examine(id())]);
+            attempts.examined(&id(), &[], &mut actions);
+            attempts.decide(due, &mut actions);
+            let is_free = |it: &TaskReport| matches!(it, TaskReport::Failed(it) if it.cause == FailureCause::NotStarted);
+            assert_eq!(reports(&actions).len(), replaced);
+            assert!(reports(&actions).into_iter().all(is_free));
         }
+    }
+
+    #[test]
+    fn pod_that_finds_no_node_with_its_exclusion_is_replaced() {
+        let (mut attempts, mut actions) = (Attempts::default(), Vec::new());
+        let mut pod = pod("unschedulable");
+        let notes = pod.metadata.annotations.get_or_insert_default();
+        notes.insert(EXCLUDED.to_owned(), "n1".to_owned());
+        attempts.seen(&pod, NOW, &mut Vec::new());
+        attempts.decide(NOW.after(Duration::from_secs(10)), &mut actions);
+        let [TaskReport::Failed(failure)] = reports(&actions)[..] else {
+            panic!("{actions:?}")
+        };
+        assert_eq!(failure.cause, FailureCause::NotStarted);
+        assert!(attempts.stranded.only_prefers(&"r-1.a.2".parse().unwrap()));
     }
 
     #[test]

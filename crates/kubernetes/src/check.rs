@@ -10,9 +10,10 @@ use meson_core::run::LaunchKind;
 use meson_protocol::task::TaskPayload;
 
 use crate::KubernetesPool;
-use crate::cluster::{self, Cluster, NotCreated};
+use crate::cluster::{self, Cluster};
 use crate::nodes::{NO_NODES, NodeClass, classes};
 use crate::objects::Objects;
+use crate::refusal::NotCreated;
 
 /// Returns the problems of a pool, each with its remedy.
 pub(crate) async fn problems(pool: Arc<KubernetesPool>) -> Result<Vec<String>, SessionError> {
@@ -72,7 +73,9 @@ pub(crate) async fn refused_pods(
             continue;
         };
         pod.metadata.owner_references = None;
-        if let Err(NotCreated::Invalid(message)) = cluster.try_pod(&pod).await {
+        if let Err(NotCreated::Invalid(message) | NotCreated::Blocked(message)) =
+            cluster.try_pod(&pod).await
+        {
             problems.push(format!(
                 "Kubernetes does not accept the Pod of a step: {message}; change `pod_template`, or the namespace {}",
                 pool.namespace

@@ -7,11 +7,10 @@ use std::time::Duration;
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
 };
-use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::core::Status;
 use kube::{Api, Client, Config, Error};
 use meson_backoff::Backoff;
 use meson_broker::manager::SessionError;
@@ -21,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::KubernetesPool;
 use crate::objects::{FINALIZER, POOL, name};
+use crate::refusal::{NotCreated, is_temporary, judge};
 
 /// Time limit of one request.
 const REQUEST: Duration = Duration::from_secs(20);
@@ -30,6 +30,8 @@ const PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 /// The key of the newest session in the ConfigMap of a pool.
 pub(crate) const SESSION: &str = "session";
+pub(crate) const UNAUTHORIZED: &str =
+    "Kubernetes does not accept the credentials; check the account in the kubeconfig";
 
 /// The verbs that Meson needs in the namespace. `docs/operations/kubernetes.md` has a Role with them.
 const RIGHTS: [(&str, &[&str]); 3] = [
@@ -49,22 +51,10 @@ pub(crate) struct Cluster {
     pub(crate) pods: Api<Pod>,
     secrets: Api<Secret>,
     pub(crate) pools: Api<ConfigMap>,
+    events: Api<Event>,
     nodes: Api<Node>,
     reviews: Api<SelfSubjectAccessReview>,
     namespace: String,
-}
-
-/// Why a Pod was not created.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum NotCreated {
-    /// The attempt must not start.
-    Forbidden,
-    /// The namespace has no resources left. Later there may be some.
-    Quota(String),
-    /// Kubernetes does not accept the Pod.
-    Invalid(String),
-    /// The API server does not answer.
-    Unavailable(String),
 }
 
 /// Returns the connection that the pool's configuration names.
@@ -108,6 +98,7 @@ impl Cluster {
             pods: Api::namespaced(client.clone(), namespace),
             secrets: Api::namespaced(client.clone(), namespace),
             pools: Api::namespaced(client.clone(), namespace),
+            events: Api::namespaced(client.clone(), namespace),
             nodes: Api::all(client.clone()),
             reviews: Api::all(client.clone()),
             namespace: namespace.to_owned(),
@@ -204,6 +195,16 @@ impl Cluster {
         nodes
             .map(|nodes| nodes.items)
             .map_err(|error| message(&error))
+    }
+
+    /// Returns the events of a Pod. The right to list them is optional: without it, there are none.
+    pub(crate) async fn events(&self, task: &TaskId) -> Result<Vec<Event>, String> {
+        let own = ListParams::default().fields(&format!("involvedObject.name={}", name(task)));
+        match patiently(|| self.events.list(&own)).await {
+            Ok(events) => Ok(events.items),
+            Err(Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(Vec::new()),
+            Err(error) => Err(message(&error)),
+        }
     }
 
     /// Creates Secret and Pod. Both may exist already: the names are unique.
@@ -379,11 +380,6 @@ async fn patiently<T, F: Future<Output = Result<T, Error>>>(
     }
 }
 
-fn is_temporary(status: &Status) -> bool {
-    // A quota that changes at the same time gives a conflict, too.
-    matches!(status.code, 408 | 429 | 500..=599) || status.reason == "Conflict"
-}
-
 fn ignore_missing<T: Debug>(result: Result<T, Error>) -> Result<(), String> {
     match result {
         Err(Error::Api(status)) if status.is_not_found() => Ok(()),
@@ -393,26 +389,14 @@ fn ignore_missing<T: Debug>(result: Result<T, Error>) -> Result<(), String> {
 
 fn not_created(error: Error) -> NotCreated {
     match &error {
-        Error::Api(status) if is_temporary(status) => NotCreated::Unavailable(message(&error)),
-        // After "failed quota", the Pod lacks a value that the quota needs. Waiting does not help.
-        Error::Api(status)
-            if status.is_forbidden()
-                && status.message.contains("quota")
-                && !status.message.contains("failed quota") =>
-        {
-            NotCreated::Quota(status.message.clone())
-        }
-        Error::Api(status) => NotCreated::Invalid(status.message.clone()),
+        Error::Api(status) => judge(status, message(&error)),
         _ => NotCreated::Unavailable(message(&error)),
     }
 }
 
 fn session_error(error: Error) -> SessionError {
     match &error {
-        Error::Api(status) if status.code == 401 => SessionError::Refused(
-            "Kubernetes does not accept the credentials; check the account in the kubeconfig"
-                .to_owned(),
-        ),
+        Error::Api(status) if status.code == 401 => SessionError::Refused(UNAUTHORIZED.to_owned()),
         Error::Api(status) if !is_temporary(status) => SessionError::Refused(message(&error)),
         _ => SessionError::Unavailable(message(&error)),
     }

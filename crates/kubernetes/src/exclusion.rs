@@ -1,31 +1,65 @@
 //! Keeps Pods away from nodes on which launches fail.
+//!
+//! A preference alone can lose against other scores of the scheduler. But Karpenter adds no node for a Pod that requires a field
+//! or a host name. So a Pod requires other nodes, and if it finds none, the next attempt only prefers them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
     NodeSelectorRequirement, NodeSelectorTerm, PodSpec, PreferredSchedulingTerm,
 };
+use meson_core::ids::{Attempt, TaskId};
+use meson_core::units::{Duration, Timestamp};
 
-/// Most nodes of a class that are remembered.
-const MAX_SEEN: usize = 256;
+/// How long a Pod with a requirement may wait for a node.
+const REQUIRE_FOR: Duration = Duration::from_secs(10);
+/// The same if the other nodes are full, and a Pod with the preference has failed too. Each such failure counts for the step.
+const REQUIRE_WHILE_FULL: Duration = Duration::from_secs(1800);
+const FORGET_AFTER: Duration = Duration::from_secs(7200);
 
-/// The nodes that Pods have had, by class. A configured class may have fewer nodes than its `count`, and a Pod that excludes all of
-/// them would never start.
+/// For each iteration, the last attempt that found no node with its requirement, and when.
 #[derive(Default)]
-pub(crate) struct SeenNodes(BTreeMap<String, BTreeSet<String>>);
+pub(crate) struct Stranded(BTreeMap<TaskId, (Attempt, Timestamp)>);
 
-impl SeenNodes {
-    pub(crate) fn add(&mut self, class: &str, node: &str) {
-        let nodes = self.0.entry(class.to_owned()).or_default();
-        nodes.insert(node.to_owned());
-        if nodes.len() > MAX_SEEN {
-            nodes.pop_first();
+impl Stranded {
+    /// Returns whether a Pod with a requirement has waited too long, and notes that. `why` is the message of the scheduler.
+    pub(crate) fn gives_up(
+        &mut self,
+        task: &TaskId,
+        why: &str,
+        waited: Duration,
+        now: Timestamp,
+    ) -> bool {
+        self.0.retain(|_, (_, at)| now.since(*at) < FORGET_AFTER);
+        let is_full = why.contains("Insufficient ") || why.contains("Too many pods");
+        let limit = match self.last(task) {
+            Some(last) if last < task.attempt && is_full => REQUIRE_WHILE_FULL,
+            _ => REQUIRE_FOR,
+        };
+        // A Pod behind a scheduling gate keeps its place in that queue.
+        let gives_up = waited >= limit && !why.contains("scheduling gates");
+        if gives_up {
+            self.0.insert(iteration(task), (task.attempt, now));
         }
+        gives_up
     }
 
-    pub(crate) fn are_all_in(&self, class: &str, excluded: &[String]) -> bool {
-        let nodes = self.0.get(class);
-        nodes.is_some_and(|nodes| nodes.iter().all(|it| excluded.contains(it)))
+    /// Returns whether the Pod of an attempt must only prefer other nodes.
+    pub(crate) fn only_prefers(&self, task: &TaskId) -> bool {
+        self.last(task)
+            .is_some_and(|last| last.0 + 1 == task.attempt.0)
+    }
+
+    fn last(&self, task: &TaskId) -> Option<Attempt> {
+        self.0.get(&iteration(task)).map(|(attempt, _)| *attempt)
+    }
+}
+
+fn iteration(task: &TaskId) -> TaskId {
+    TaskId {
+        attempt: Attempt(0),
+        rank: 0,
+        ..task.clone()
     }
 }
 
@@ -74,6 +108,28 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn requirement_is_dropped_for_one_attempt() {
+        let task = |attempt: u32| format!("r-1.a.{attempt}").parse::<TaskId>().unwrap();
+        let (mut stranded, now) = (Stranded::default(), Timestamp(0));
+        let (full, none) = (
+            "0/2 nodes are available: 1 Insufficient cpu.",
+            "no nodes available to schedule pods",
+        );
+        let gated = "Scheduling is blocked due to non-empty scheduling gates";
+        assert!(!stranded.gives_up(&task(2), gated, FORGET_AFTER, now));
+        assert!(!stranded.gives_up(&task(2), full, Duration(9_999), now));
+        assert!(stranded.gives_up(&task(2), full, REQUIRE_FOR, now));
+        assert_eq!(
+            [2, 3, 4].map(|it| stranded.only_prefers(&task(it))),
+            [false, true, false]
+        );
+        // The third attempt has failed on the avoided node.
+        assert!(!stranded.gives_up(&task(4), full, REQUIRE_FOR, now));
+        assert!(stranded.gives_up(&task(4), full, REQUIRE_WHILE_FULL, now));
+        assert!(stranded.gives_up(&task(6), none, REQUIRE_FOR, now));
+    }
 
     #[test]
     fn avoided_node_is_only_a_preference() {

@@ -16,9 +16,11 @@
 //! | `check` | tries a pool without starting anything |
 //! | `attempts` | follows each attempt (pure) |
 //! | `verdict` | reads the state of an attempt from its Pod, and decides which retry budget is charged (pure) |
+//! | `sandbox` | decides whether a Pod that does not start on its node is replaced (pure) |
 //! | [`nodes`] | capacity (pure) |
 //! | `objects` | creates Pods and Secrets, with the parts `spark`, `cache` and `template` (pure) |
 //! | `cluster` | requests to the Kubernetes API |
+//! | `refusal` | decides whose fault a refused request is (pure) |
 //!
 //! Imports go down this list.
 
@@ -32,6 +34,8 @@ mod objects;
 mod quota;
 #[cfg(test)]
 mod recorded;
+mod refusal;
+mod sandbox;
 mod secrets;
 mod session;
 mod spark;

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event as PodEvent, Node, Pod};
 use kube::runtime::{WatchStreamExt, watcher};
 use meson_broker::manager::{
     Command, Event, LaunchTask, Remarks, ResourceManager, Session, SessionEnd, SessionError,
@@ -24,12 +24,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::attempts::{Action, Attempts};
-use crate::cluster::{self, Cluster, NotCreated, SESSION};
-use crate::exclusion::{self, SeenNodes};
+use crate::attempts::{Action, Attempts, Hold};
+use crate::cluster::{self, Cluster, SESSION, UNAUTHORIZED};
+use crate::exclusion;
 use crate::nodes::{Nodes, classes};
 use crate::objects::{Objects, POOL, note};
 use crate::quota::{lacks_only_gpus, never_fits};
+use crate::refusal::NotCreated;
 use crate::{KubernetesPool, PodTemplate, check, verdict};
 
 /// Most commands that wait. If there are more, the broker gives the session up.
@@ -47,8 +48,8 @@ const AWAIT_NODES: Duration = Duration::from_secs(3);
 const SILENCE: Duration = Duration::from_secs(60);
 /// The artifact store is asked again after this time.
 const READ_AGAIN: Duration = Duration::from_secs(5);
-/// If the quota is exhausted, a Pod is created again after this time.
-const QUOTA_PAUSE: Duration = Duration::from_secs(10);
+/// If the quota is exhausted or a request is blocked, it is sent again after this time.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 
 /// A namespace as a resource manager.
 pub(crate) struct KubernetesManager {
@@ -118,7 +119,6 @@ impl KubernetesManager {
             refusals,
             listed: None,
             is_complete: false,
-            seen_nodes: SeenNodes::default(),
             queue: VecDeque::new(),
             creating: 0,
             quota: None,
@@ -180,7 +180,6 @@ struct Driver {
     listed: Option<BTreeSet<TaskId>>,
     /// Whether the first list is complete. Before, an attempt may exist although it is unknown.
     is_complete: bool,
-    seen_nodes: SeenNodes,
     /// Pods that will be created.
     queue: VecDeque<(Box<LaunchTask>, String)>,
     creating: usize,
@@ -202,6 +201,9 @@ struct Driver {
 /// The result of work in the background.
 enum Completed {
     Created(Box<LaunchTask>, String, Result<Box<Pod>, NotCreated>),
+    /// The pause of a blocked Pod is over.
+    Paused(Box<LaunchTask>, String),
+    Examined(TaskId, Result<Vec<PodEvent>, String>),
     Read(TaskId, Result<Option<Box<Pod>>, String>),
     Forbidden(TaskId, Result<bool, String>),
     Fetched(TaskId, Option<Bytes>),
@@ -258,6 +260,13 @@ impl Driver {
         let mut used = self.attempts.used(now);
         let mut remarks = self.nodes.remarks(&used);
         remarks.extend_from_slice(&self.refusals);
+        // Each message may name its Pod.
+        remarks.extend(
+            self.attempts
+                .blocks()
+                .first()
+                .map(|it| format!("Kubernetes: {it}")),
+        );
         if let Some((quota, _)) = &self.gpu_quota {
             remarks.push(format!("Kubernetes: {quota}"));
             used.all_gpus = true;
@@ -350,9 +359,6 @@ impl Driver {
 
     fn note_node(&mut self, pod: &Pod) {
         if let (Some(note), Some(node)) = (note(pod), verdict::node(pod)) {
-            if let Some(class) = self.nodes.class(&note.slot) {
-                self.seen_nodes.add(&class.name, node);
-            }
             let (task, node) = (note.task, node.to_owned());
             self.ready.push_back(Event::OnNode { task, node });
         }
@@ -404,14 +410,11 @@ impl Driver {
                 self.carry_out(actions);
                 continue;
             }
-            let class = self.nodes.class(&place);
-            let may_lack_others = !self.objects.pool.nodes.is_empty()
-                && class.is_some_and(|it| self.seen_nodes.are_all_in(&it.name, &task.excluded));
-            let avoided = match may_lack_others {
+            let avoided = match self.attempts.stranded.only_prefers(&task.task) {
                 true => std::mem::take(&mut task.excluded),
                 false => Vec::new(),
             };
-            let objects = match class {
+            let objects = match self.nodes.class(&place) {
                 Some(class) => self.objects.attempt(&task, &place, class),
                 None => Err(format!(
                     "the cluster has no nodes of the class of {place} any more"
@@ -471,10 +474,11 @@ impl Driver {
                     }
                     Err(NotCreated::Quota(message)) => {
                         tracing::warn!(task = %task.task, message, "the quota is exhausted");
-                        self.attempts.exceeds_quota(&task.task, &message, actions);
+                        self.attempts
+                            .held(&task.task, Hold::Quota(message.clone()), actions);
                         let is_about_gpus =
                             lacks_only_gpus(&message, &self.objects.pool.gpu_resource);
-                        let quota = Some((message, Instant::now() + QUOTA_PAUSE));
+                        let quota = Some((message, Instant::now() + REFUSAL_PAUSE));
                         if is_about_gpus {
                             self.gpu_quota = quota;
                             self.without_gpus.push((task, place));
@@ -482,6 +486,19 @@ impl Driver {
                             self.quota = quota;
                             self.queue.push_front((task, place));
                         }
+                    }
+                    Err(NotCreated::Blocked(message)) => {
+                        tracing::warn!(task = %task.task, message, "cannot create a Pod; trying again");
+                        self.attempts
+                            .held(&task.task, Hold::Blocked(message), actions);
+                        self.work.spawn(async move {
+                            sleep(REFUSAL_PAUSE).await;
+                            Completed::Paused(task, place)
+                        });
+                    }
+                    // The next session reads the kubeconfig again, and replaces the attempt without using a retry.
+                    Err(NotCreated::Unauthorized) => {
+                        self.end = Some(SessionEnd::Lost(UNAUTHORIZED.to_owned()))
                     }
                     Err(NotCreated::Unavailable(error)) => {
                         tracing::warn!(task = %task.task, error, "cannot create a Pod; trying again");
@@ -498,6 +515,10 @@ impl Driver {
                         self.attempts.refused(&task.task, failure, actions);
                     }
                 }
+            }
+            Completed::Paused(task, place) => self.queue.push_back((task, place)),
+            Completed::Examined(task, Ok(events)) => {
+                self.attempts.examined(&task, &events, actions)
             }
             Completed::Read(task, Ok(Some(pod))) => {
                 self.attempts.seen(&pod, now, actions);
@@ -517,8 +538,9 @@ impl Driver {
                 tracing::warn!(%task, error, "cannot remove a Pod; trying again");
                 actions.push(Action::Remove(task));
             }
-            // The broker asks again.
+            // The broker or a timer asks again.
             Completed::Read(task, Err(error))
+            | Completed::Examined(task, Err(error))
             | Completed::Forbidden(task, Err(error))
             | Completed::Deleted(task, Err(error)) => {
                 tracing::warn!(%task, error, "Kubernetes does not answer");
@@ -532,6 +554,15 @@ impl Driver {
             match action {
                 Action::Create { task, place } => self.queue.push_back((task, place)),
                 Action::Report(update) => self.ready.push_back(Event::Update(update)),
+                Action::BlameNode(task, message) => {
+                    self.ready.push_back(Event::NodeFailed { task, message })
+                }
+                Action::Examine(task) => {
+                    self.work.spawn(async move {
+                        let events = cluster.events(&task).await;
+                        Completed::Examined(task, events)
+                    });
+                }
                 Action::Delete(task) => {
                     self.work.spawn(async move {
                         let deleted = cluster.delete(&task).await;
@@ -541,6 +572,9 @@ impl Driver {
                 Action::Remove(task) => {
                     self.work.spawn(async move {
                         let removed = cluster.remove(&task).await;
+                        if removed.is_err() {
+                            sleep(REFUSAL_PAUSE).await;
+                        }
                         Completed::Removed(task, removed)
                     });
                 }

@@ -99,7 +99,7 @@ pub(crate) fn state(pod: &Pod) -> State {
         return State::Ended(End {
             state: match deleted {
                 true => EndState::Killed,
-                false => EndState::Failed,
+                false => end_without_result(status),
             },
             result: PodResult::Here(Vec::new()),
             cause: cause(status, None)
@@ -158,10 +158,18 @@ fn container_end(status: &PodStatus, terminated: &ContainerStateTerminated) -> E
             cause,
         },
         None => End {
-            state: EndState::Failed,
+            state: end_without_result(status),
             result: PodResult::Here(Vec::new()),
             cause: cause.or_else(|| Some(without_result(terminated.exit_code, message))),
         },
+    }
+}
+
+/// A disruption, like the loss of a spot node, is no failed launch: it shows nothing about the next Pod.
+fn end_without_result(status: &PodStatus) -> EndState {
+    match condition(status, "DisruptionTarget") {
+        Some((true, ..)) => EndState::Killed,
+        _ => EndState::Failed,
     }
 }
 
@@ -322,6 +330,12 @@ mod tests {
         assert_eq!(without_cause(EndState::Failed), Step);
         // A deletion by somebody else is not the step's failure.
         assert_eq!(without_cause(EndState::Killed), Infrastructure);
+    }
+
+    #[test]
+    fn disruption_is_no_failed_launch() {
+        let report = ended("drained", None);
+        assert!(matches!(report, TaskReport::Killed(_)), "{report:?}");
     }
 
     #[test]

@@ -25,6 +25,7 @@ impl Broker {
                     known.node = Some(node);
                 }
             }
+            Event::NodeFailed { task, message } => drop(self.node_failed(&task, &message, now)),
             Event::Message(message) => self.message(&message, out),
             Event::LaunchUncertain(tasks) => {
                 for task in tasks {

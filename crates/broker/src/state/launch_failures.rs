@@ -81,6 +81,24 @@ impl Broker {
         Some(())
     }
 
+    /// Notes a failed launch that the manager has traced to the machine.
+    pub(super) fn node_failed(
+        &mut self,
+        task: &TaskId,
+        message: &str,
+        now: Timestamp,
+    ) -> Option<TaskFailure> {
+        let known = self.tasks.get(task)?;
+        let (owner, (agent, host)) = (known.owner.clone(), self.machine_of(known)?);
+        let site = Site {
+            task,
+            owner: &owner,
+            agent: &agent,
+            host: &host,
+        };
+        self.launch_failed(site, message, false, now)
+    }
+
     /// Kills a task if the update shows that its agent has not answered the launch in time. Returns the failure of the attempt.
     ///
     /// The task stays tracked, because it holds its resources until the agent confirms the kill.

@@ -53,6 +53,7 @@ pub(super) fn header(id: &str, at: u64) -> Box<RunHeader> {
         signals_before: BTreeMap::new(),
         from: None,
         code: BTreeMap::new(),
+        refusal: None,
     })
 }
 
