@@ -149,6 +149,22 @@ impl Kubernetes {
         }
     }
 
+    /// Changes the token that the API server expects from `guest`. Its kubeconfig keeps the token `guest`.
+    pub fn set_token_of_guest(&self, token: &str) {
+        let tokens = format!("admin,admin,1,\"system:masters\"\n{token},guest,2\n");
+        std::fs::write(self.folder.path().join("tokens.csv"), tokens).expect("our own folder");
+        self.signal("kube-apiserver", Signal::SIGKILL);
+        wait_for("the API server has the token", DEADLINE, || {
+            let asked = self.try_kubectl(&["auth", "whoami", "--token", token]);
+            asked.status.success().then_some(())
+        });
+    }
+
+    /// Returns the file that configures the network of Pods. The node reads it again after each change.
+    pub fn pod_network(&self) -> PathBuf {
+        self.folder.path().join("cni/10-test.conflist")
+    }
+
     /// Returns the configuration of a pool that runs Pods in a namespace, with the rights of this user.
     pub fn pool(&self, name: &str, namespace: &str, user: &str) -> String {
         format!(

@@ -2,6 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
+use std::time::{Duration, Instant};
 
 use meson_tests::kubernetes::{Kubernetes, Spark};
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
@@ -153,6 +154,106 @@ fn problems_of_kubernetes_are_explained() {
     remark("default", "localhost/none:1");
     cancel_run(&dev, &run);
     leaves_nothing(&cluster);
+}
+
+const WITHOUT_RETRIES: &str =
+    r#"workflow(name = "w", flow = command(name = "c", run = "true", retries = 0))"#;
+
+#[test]
+fn fault_of_kubernetes_fails_no_run_while_the_token_is_invalid() {
+    let Some((cluster, dev)) = start() else {
+        return;
+    };
+    let file = dev.file("w", WITHOUT_RETRIES);
+    dev.succeeds(&dev.submit(&file, &[]));
+    // A worker would run the steps without a new Pod.
+    leaves_nothing(&cluster);
+    cluster.set_token_of_guest("rotated");
+    let invalid_since = Instant::now();
+    let mut runs = Vec::new();
+    for second in [0, 20, 40, 60] {
+        wait_for("the time for the next run", DEADLINE, || {
+            (invalid_since.elapsed().as_secs() >= second).then_some(())
+        });
+        runs.push(dev.submit(&file, &[]));
+    }
+    wait_for("the pool names the credentials", DEADLINE, || {
+        let pools = dev.try_json(&["pool"]).ok()?;
+        pools
+            .to_string()
+            .contains("does not accept the credentials")
+            .then_some(())
+    });
+    cluster.set_token_of_guest("guest");
+    for run in runs {
+        dev.succeeds(&run);
+    }
+
+    // The same for a right that is taken away.
+    leaves_nothing(&cluster);
+    cluster.kubectl(&["delete", "rolebinding", "meson"]);
+    wait_for("the right is gone", DEADLINE, || {
+        let asked = cluster.try_kubectl(&["auth", "can-i", "create", "pods", "--as=guest"]);
+        (!asked.status.success()).then_some(())
+    });
+    let run = dev.submit(&file, &[]);
+    wait_for("the pool names the right", DEADLINE, || {
+        let pools = dev.try_json(&["pool"]).ok()?;
+        pools
+            .to_string()
+            .contains("cannot create resource")
+            .then_some(())
+    });
+    cluster.kubectl(&[
+        "create",
+        "rolebinding",
+        "meson",
+        "--role=meson",
+        "--user=guest",
+    ]);
+    dev.succeeds(&run);
+}
+
+#[test]
+fn fault_of_kubernetes_fails_no_run_while_pods_get_no_network() {
+    let Some((cluster, dev)) = start() else {
+        return;
+    };
+    let reader = [
+        "create",
+        "role",
+        "events",
+        "--verb=list",
+        "--resource=events",
+    ];
+    cluster.kubectl(&reader);
+    cluster.kubectl(&[
+        "create",
+        "rolebinding",
+        "events",
+        "--role=events",
+        "--user=guest",
+    ]);
+    let network = std::fs::read_to_string(cluster.pod_network()).unwrap();
+    // The plugin that assigns addresses is missing.
+    std::fs::write(
+        cluster.pod_network(),
+        network.replace("host-local", "absent"),
+    )
+    .unwrap();
+    let run = dev.submit(&dev.file("w", WITHOUT_RETRIES), &[]);
+    wait_for(
+        "a second attempt",
+        Duration::from_secs(300) + DEADLINE,
+        || (find_step(&dev.run(&run), "c")?["attempts"].as_u64() > Some(1)).then_some(()),
+    );
+    let history = dev.try_json(&["history", &run]).unwrap().to_string();
+    assert!(
+        history.contains("got no sandbox") && history.contains("absent"),
+        "{history}"
+    );
+    std::fs::write(cluster.pod_network(), network).unwrap();
+    dev.succeeds(&run);
 }
 
 #[test]

@@ -347,6 +347,29 @@ fn missing_partition_is_named_by_explain() {
 }
 
 #[test]
+fn step_waits_while_slurm_refuses_all_jobs_of_its_pool() {
+    let Some(slurm) = Slurm::start(&ONE) else {
+        return;
+    };
+    let dev = Dev::with_pools(&slurm.pool("reservation = \"later\""));
+    let id = submit_small(&dev);
+    reasons(&dev, &id, "small", "correct the pool or Slurm");
+    let users = format!("users={}", meson_tests::slurm::user());
+    let reserve = [
+        "create",
+        "reservation",
+        "reservationname=later",
+        "starttime=now",
+        "duration=60",
+        "nodes=ALL",
+        &users,
+    ];
+    slurm.run("scontrol", &reserve);
+    dev.succeeds(&id);
+    assert_eq!(find_step(&dev.run(&id), "small").unwrap()["attempts"], 1);
+}
+
+#[test]
 fn jobs_run_as_configured_users_and_clean_scratch() {
     if !meson_tests::needs::as_root() {
         return;

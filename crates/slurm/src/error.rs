@@ -31,6 +31,9 @@ pub enum SlurmError {
         /// The output of the command.
         message: String,
     },
+    /// Slurm refuses the smallest job of the pool in the same way, so the cause is not in this one.
+    #[error("{0}; correct the pool or Slurm")]
+    RefusedForAll(String),
     #[error("cannot read the output of {command}: {reason}")]
     Unreadable {
         command: &'static str,
@@ -40,7 +43,7 @@ pub enum SlurmError {
 
 /// Messages of the commands while the controller or munge is unavailable; see
 /// <https://github.com/SchedMD/slurm/blob/master/src/common/slurm_errno.c>. All other messages are refusals.
-const TEMPORARY: [&str; 12] = [
+const TEMPORARY: [&str; 21] = [
     "Unable to contact slurm controller",
     "Socket timed out",
     "Connection refused",
@@ -53,13 +56,31 @@ const TEMPORARY: [&str; 12] = [
     "Protocol authentication error",
     "Unable to resolve",
     "Resource temporarily unavailable",
+    "Message send failure",
+    "Message receive failure",
+    "Communication shutdown failure",
+    "Unexpected missing socket error",
+    "Failed to send entire message",
+    "Controller is in standby mode",
+    "Invalid authentication credential",
+    "Authentication credential invalid",
+    "Failed to connect to authentication agent",
 ];
 
-/// Parts of refusals that end without a change of the job: <https://slurm.schedmd.com/resource_limits.html>.
-const NOT_NOW: [&str; 3] = [
+/// Parts of refusals that end without a change of the job: limits from <https://slurm.schedmd.com/resource_limits.html>, and faults
+/// of the controller from the file above.
+const NOT_NOW: [&str; 11] = [
     "MaxSubmitJob",
     "GrpSubmitJob",
     "Required partition not available",
+    "Partition in DOWN state",
+    "System submissions disabled",
+    "Unable to create job record",
+    "I/O error writing script",
+    "Error generating job credential",
+    "Slurm internal error",
+    "Unable to connect to database",
+    "Incompatible versions of client and server",
 ];
 
 impl SlurmError {
@@ -83,7 +104,27 @@ impl SlurmError {
 
     /// Returns whether Slurm takes no further job now, for example until another job of the user has ended.
     pub fn is_not_now(&self) -> bool {
-        matches!(self, Self::Refused { message, .. } if NOT_NOW.iter().any(|it| message.contains(it)))
+        match self {
+            Self::Refused { message, .. } => NOT_NOW.iter().any(|it| message.contains(it)),
+            Self::Missing { .. } | Self::RefusedForAll(_) => true,
+            Self::Unavailable { .. } | Self::TimedOut { .. } | Self::Unreadable { .. } => false,
+        }
+    }
+
+    /// Compares the refusal of a job with the error of [`Slurm::test`](crate::Slurm::test) for a job without options of a step.
+    #[must_use]
+    pub fn beside(self, of_plain_job: &Self) -> Self {
+        let cause = |error: &Self| {
+            let text = error
+                .to_string()
+                .replace("Batch job submission failed: ", "");
+            text.replace("allocation failure: ", "")
+        };
+        // A site can refuse the plain job for a reason of its own, like a minimum of GPUs.
+        match cause(&self) == cause(of_plain_job) {
+            true => Self::RefusedForAll(self.to_string()),
+            false => self,
+        }
     }
 
     /// Returns whether the command may have had an effect.

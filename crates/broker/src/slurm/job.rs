@@ -9,7 +9,7 @@ use meson_core::units::Duration;
 use meson_mesos::types::TaskInfo;
 use meson_protocol::folder::WARNING;
 use meson_protocol::task::{SBATCH, TaskPayload};
-use meson_slurm::Submission;
+use meson_slurm::{JobUser, Submission};
 
 use super::SlurmPool;
 use super::nodes::{Inventory, amounts};
@@ -212,6 +212,23 @@ fn options_of(spec: &LaunchSpec, allowed: &[String]) -> Result<Vec<String>, Stri
 pub(super) fn script(command: &[String]) -> String {
     let words = Vec::from_iter(command.iter().map(|it| shell_word(it)));
     format!("exec {}", words.join(" "))
+}
+
+/// Returns the smallest job of a pool. It shows whether Slurm takes any job of this user.
+pub(super) fn plain(pool: &SlurmPool, user: Option<JobUser>) -> Submission {
+    Submission {
+        name: "meson-check".to_owned(),
+        script: script(&["true".to_owned()]),
+        folder: "/".into(),
+        output: "/dev/null".into(),
+        partition: pool.partition.clone(),
+        account: pool.account.clone(),
+        qos: pool.qos.clone(),
+        reservation: pool.reservation.clone(),
+        time_limit_minutes: pool.time_limit_minutes,
+        user,
+        ..Submission::default()
+    }
 }
 
 #[cfg(test)]

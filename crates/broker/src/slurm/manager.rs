@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use meson_core::clock::SharedClock;
-use meson_slurm::{Slurm, SlurmError, Submission};
+use meson_slurm::{Slurm, SlurmError};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::mpsc;
 
 use super::SlurmPool;
-use super::job::script;
+use super::job::plain;
 use super::nodes::Nodes;
 use super::session::{Driver, SessionContext};
 use super::spool::Spool;
@@ -145,19 +145,7 @@ pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
 async fn refused_jobs(pool: &SlurmPool, slurm: &Slurm) -> Vec<String> {
     let mut problems = Vec::new();
     for owner in pool.users.by_owner.values().chain([&pool.users.usual]) {
-        let job = Submission {
-            name: "meson-check".to_owned(),
-            script: script(&["true".to_owned()]),
-            folder: "/".into(),
-            output: "/dev/null".into(),
-            partition: pool.partition.clone(),
-            account: pool.account.clone(),
-            qos: pool.qos.clone(),
-            reservation: pool.reservation.clone(),
-            time_limit_minutes: pool.time_limit_minutes,
-            user: owner.as_ref().map(|it| it.user.clone()),
-            ..Submission::default()
-        };
+        let job = plain(pool, owner.as_ref().map(|it| it.user.clone()));
         if let Err(error) = slurm.test(&job).await
             && !error.is_not_now()
         {

@@ -601,6 +601,11 @@ async fn submit(
         job.excluded.truncate(unfit);
         answer = slurm.submit(&job).await;
     }
+    if matches!(&answer, Err(error @ SlurmError::Refused { .. }) if !error.is_not_now())
+        && let Err(of_plain_job) = slurm.test(&job::plain(pool, job.user.clone())).await
+    {
+        answer = answer.map_err(|it| it.beside(&of_plain_job));
+    }
     match answer {
         Err(error @ SlurmError::Refused { .. }) if !error.is_not_now() && has_options() => {
             SubmissionResult::Invalid(format!("{error}; check {SBATCH}"))

@@ -348,7 +348,6 @@ impl ShardCall for RemoveMember {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
     use std::sync::Arc;
 
     use meson_consensus::{ClusterId, ConsensusNode, Options};

@@ -1,15 +1,13 @@
 //! Calls that read and change the members of one shard.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::try_join_all;
 use meson_consensus::{Member, MembershipError, NodeId};
 use meson_protocol::survival::Leaving;
 
-use crate::cluster::monitor;
 use crate::cluster::shape::{Move, Replicas};
-use crate::foundation::error::{EngineError, listed};
+use crate::foundation::error::EngineError;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Time limit for copying the state of one shard to a new replica. The shard's leader fails earlier

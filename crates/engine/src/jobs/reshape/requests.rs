@@ -1,7 +1,5 @@
 //! Begins, shows and cancels a change of the shape.
 
-use std::collections::BTreeSet;
-
 use meson_consensus::{Member, Members, NodeId};
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapePool};
