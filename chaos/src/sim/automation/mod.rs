@@ -8,10 +8,12 @@ mod attempts;
 mod cache;
 mod games;
 mod keys;
+mod kills;
 mod limits;
 mod notifications;
 mod owners;
 mod profiles;
+mod refusals;
 mod retention;
 mod schedules;
 mod signals;
@@ -73,6 +75,8 @@ const STORIES: Stories = &[
     ("profiles", 20, |it| profiles::story(it).boxed_local()),
     ("deletion", 25, |it| retention::deletion(it).boxed_local()),
     ("retention", 50, |it| retention::expiry(it).boxed_local()),
+    ("kills", 30, |it| kills::story(it).boxed_local()),
+    ("refusals", 30, |it| refusals::story(it).boxed_local()),
 ];
 
 /// Runs a simulation.

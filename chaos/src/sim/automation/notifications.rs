@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::users::{Users, compile};
+use super::{
+    refusals,
+    users::{Users, compile},
+};
 
 const OWNERS: [&str; 2] = ["ml", "ads"];
 
@@ -52,6 +55,9 @@ fn delivered(users: &Users) -> BTreeMap<String, BTreeSet<String>> {
     let mut delivered: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for (target, sent) in &users.shared.client.directory.lock().notifications {
         let (kind, run, owner) = (&sent.kind, &sent.data.run, &sent.data.owner);
+        if run.to_string().starts_with(refusals::WORKFLOW) {
+            continue;
+        }
         let ids = delivered.entry(format!("{kind} of {run} of {owner} to {target}"));
         ids.or_default().insert(sent.id.clone());
     }

@@ -54,6 +54,6 @@ pub(super) async fn story(users: Users) -> Result<String> {
     Ok(format!("{} scheduled runs", runs.len()))
 }
 
-fn time(run: &RunSummary) -> Option<u64> {
+pub(super) fn time(run: &RunSummary) -> Option<u64> {
     Some(run.scheduled_at.as_ref()?.parse::<Timestamp>().ok()?.0)
 }

@@ -14,7 +14,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use meson_consensus::{Moment, ShardId};
+use meson_consensus::{Moment, Shard, ShardId};
 
 use self::{
     messages::{Append, Chunk, Config, Payload, Position, Vote},
@@ -52,6 +52,8 @@ struct Seen {
     members: BTreeMap<(ShardId, Position), Arc<Members>>,
     /// The last entry that a leader has announced as committed.
     committed: BTreeMap<ShardId, Option<Position>>,
+    /// The end of the latest log of a leader whose members have lacked this replica.
+    unlisted: BTreeMap<Replica, Option<Position>>,
     /// Nodes that have replaced a state since their last examination.
     changed: BTreeSet<u64>,
     violation: Option<String>,
@@ -95,11 +97,28 @@ impl Witness {
         }
     }
 
+    /// Notes which of these nodes the leader of a shard does not count as members.
+    pub(super) fn leads(&self, shard: &Shard, nodes: impl Iterator<Item = u64>) {
+        let members = shard.members();
+        for node in nodes.filter(|node| members.keys().all(|it| it.get() != *node)) {
+            let last = shard.replica_log().last;
+            let last = last.map(|(term, index)| Position { term, index });
+            let mut seen = self.lock();
+            let known = seen.unlisted.entry((node, shard.id())).or_default();
+            *known = last.max(*known);
+        }
+    }
+
     pub(super) fn reached(&self, node: u64, moment: Moment) {
         if let Moment::Erase(shard) = moment {
             let mut seen = self.lock();
             seen.unsent.retain(|(it, ..)| *it != (node, shard));
-            seen.of((node, shard)).stored = Extent::default();
+            let Extent { last, .. } = std::mem::take(&mut seen.of((node, shard)).stored);
+            if last > seen.unlisted.get(&(node, shard)).copied().flatten() {
+                let text =
+                    format!("erases its log, but has been a member since it acknowledged {last:?}");
+                seen.report((node, shard), &text);
+            }
         }
         if matches!(moment, Moment::Erase(_) | Moment::Install) {
             self.lock().changed.insert(node);

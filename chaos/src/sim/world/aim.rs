@@ -65,6 +65,8 @@ pub(super) struct Aim {
     /// The node that runs now.
     pub(super) node: u64,
     pub(super) folders: BTreeMap<u64, PathBuf>,
+    /// The node that has last truncated a log.
+    pub(super) truncated: Option<u64>,
     random: StdRng,
     /// Each one is hit once.
     targets: Vec<Target>,
@@ -78,6 +80,7 @@ impl Aim {
         let aim = Rc::new(RefCell::new(Self {
             node: 0,
             folders: BTreeMap::new(),
+            truncated: None,
             random: StdRng::seed_from_u64(seed),
             targets: Vec::new(),
             is_armed: false,
@@ -95,6 +98,9 @@ impl Aim {
     fn reached(&mut self, moment: Moment) {
         if moment == Moment::Write {
             return self.count_write();
+        }
+        if moment == Moment::Truncate {
+            self.truncated = Some(self.node);
         }
         let is_meant = |it: &Target| discriminant(&it.moment) == discriminant(&moment);
         if self.is_armed

@@ -3,6 +3,7 @@
 mod aim;
 mod disks;
 mod outages;
+mod stages;
 
 use std::{
     cell::RefCell,
@@ -19,7 +20,7 @@ use meson_consensus::{ConsensusNode, Leadership, Term};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tempfile::TempDir;
 
-use self::{aim::Aim, disks::Disks};
+use self::{aim::Aim, disks::Disks, stages::Stages};
 use super::{
     Report, Timeline,
     client::Client,
@@ -156,6 +157,7 @@ pub(super) struct World {
     is_aiming: bool,
     /// The present aimed fault, and when it ends.
     aimed: Option<(Fault, u64)>,
+    stages: Stages,
 }
 
 /// Creates a cluster, and lets `play` decide what happens there. It returns a description of the work. Nodes with a higher number than
@@ -200,6 +202,7 @@ impl World {
             aim: Aim::start(random.random(), directory.witness()),
             is_aiming: false,
             aimed: None,
+            stages: Stages::new(seed),
             directory,
             random,
             now: 0,
@@ -324,6 +327,12 @@ impl World {
             self.aim.borrow_mut().node = *number;
             host.step(messages, TICK);
         }
+        for services in self.directory.lock().running.values() {
+            let shards = services.consensus.shards().iter();
+            for shard in shards.filter(|it| it.leadership().borrow().local) {
+                self.witness.leads(shard, self.nodes.keys().copied());
+            }
+        }
         if let Some(mesos) = &self.mesos {
             mesos.step(self.wire.deliver(Place::Mesos), EPOCH + self.now);
         }
@@ -337,6 +346,7 @@ impl World {
     pub(super) fn pass(&mut self, ms: u64) -> Result<()> {
         for _ in 0..ms / TICK {
             self.step_and_aim()?;
+            self.isolate_learner()?;
             let requests = std::mem::take(&mut self.directory.lock().requests);
             for (node, request) in requests {
                 self.change(node, request)?;
@@ -593,6 +603,7 @@ impl World {
             self.pass(lasts)?;
             self.end(&fault)?;
         }
+        self.kill_after_truncation()?;
         self.is_aiming = true;
         let calm = self.random.random_range(0..3_000);
         self.pass(calm)?;
