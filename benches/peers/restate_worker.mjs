@@ -1,5 +1,6 @@
 // Runs the compared workloads with Restate: serves the handlers, and starts them through the server's ingress.
-// Arguments: port of this service, address of the server's admin API, address of its ingress.
+// Arguments: port of this service, address of the server's admin API, address of its ingress, and optionally the
+// name of this machine.
 
 import { execFile } from "node:child_process";
 import { appendFile } from "node:fs/promises";
@@ -15,7 +16,7 @@ Promise.withResolvers ??= () => {
   return made;
 };
 
-const [port, admin, ingress] = process.argv.slice(2);
+const [port, admin, ingress, host = "127.0.0.1"] = process.argv.slice(2);
 // Steps of each run in the workload `many`, as in `worker.py`.
 const STEPS = 10;
 const execute = promisify(execFile);
@@ -43,6 +44,15 @@ const compared = restate.service({
           await new Promise((resolve) => setTimeout(resolve, 20));
         });
     },
+    // Each invocation has a short journal, so that a failover replays little.
+    endless: async (context, file) => {
+      for (let n = 0; n < STEPS; n++)
+        await context.run("mark", async () => {
+          await appendFile(file, `${Date.now() / 1000}\n`);
+          await new Promise((resolve) => setTimeout(resolve, 100));
+        });
+      context.serviceSendClient({ name: "compared" }).endless(file);
+    },
   },
 });
 
@@ -66,7 +76,7 @@ const workloads = {
 };
 
 await restate.serve({ services: [compared], port: Number(port) });
-await post(`${admin}/deployments`, { uri: `http://127.0.0.1:${port}`, force: true });
+await post(`${admin}/deployments`, { uri: `http://${host}:${port}`, force: true });
 console.log("ready");
 for await (const line of createInterface({ input: process.stdin })) {
   const [name, size, ...rest] = line.split(" ");

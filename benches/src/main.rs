@@ -35,6 +35,7 @@ mod launches;
 mod matching;
 mod observing;
 mod offers;
+mod outages;
 mod peers;
 mod previous;
 mod project;
@@ -64,7 +65,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 34] = [
+const PARTS: [&str; 35] = [
     "matching",
     "offers",
     "scale",
@@ -94,6 +95,7 @@ const PARTS: [&str; 34] = [
     "distance",
     "capacity",
     "failover",
+    "outages",
     "overload",
     "repair",
     "chaos",
@@ -304,6 +306,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "distance" => block_on(cluster::distance::measure(table, plan))?,
         "capacity" => block_on(cluster::capacity::measure(table, plan))?,
         "failover" => block_on(cluster::failover::measure(table, plan))?,
+        "outages" => outages::measure(table, plan)?,
         "overload" => block_on(cluster::overload::measure(table, plan))?,
         "repair" => block_on(cluster::repair::measure(table, plan))?,
         "interface" => block_on(cluster::interface::measure(table, plan, options.minutes))?,

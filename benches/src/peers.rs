@@ -17,7 +17,15 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let mut command = Command::new(python);
     command.args([&script, &plan.bin]);
     compare(command, plan, |[workload, engine, figure]| {
-        table.compare(describe(workload), engine, figure, "");
+        match workload {
+            // It is one trial. The part `outages` compares such pauses.
+            "crash" => table.add(
+                format!("pause of a run after one crash: {engine}"),
+                figure,
+                "",
+            ),
+            _ => table.compare(describe(workload), engine, figure, ""),
+        }
         Ok(())
     })
 }
@@ -28,7 +36,6 @@ fn describe(workload: &str) -> &str {
         "process" => "a step that starts a process, in a chain",
         "many" => "steps per second, many runs of ten steps",
         "wide" => "steps per second, one wide run",
-        "crash" => "pause of a run after a crash",
         other => other,
     }
 }

@@ -104,9 +104,16 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         let programs = programs.context("the part `torch` needs micromamba")?;
         bench.env("MESON_TORCH", programs.parent().unwrap_or(&programs));
     }
+    if (!selects || names("outages"))
+        && let Some(ip) = Tool::named("ip")
+    {
+        Tools::new()?.install(ip)?;
+    }
+    if !selects || names("peers") || names("outages") {
+        web::install(&root().join("benches/peers"))?;
+    }
     if !selects || names("peers") {
         setup::debian(&[POSTGRESQL])?;
-        web::install(&root().join("benches/peers"))?;
         let python = cache()?.join("peers");
         setup::venv(&python, &["dbos==3.9.0", "prefect==3.9.8"])?;
         bench.env("MESON_PEERS", python.join("bin/python"));
