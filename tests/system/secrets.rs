@@ -137,3 +137,40 @@ fn only_the_step_sees_the_value_of_its_secret() {
     }
     assert_eq!(files_with(&forms(VALUE), pool.path()), [""; 0]);
 }
+
+#[test]
+fn event_without_its_secret_is_a_failed_run_that_can_be_retried() {
+    let pool = Pool::start(1, "");
+    set(&pool);
+    let file = pool.path().join("guarded.star");
+    let step =
+        r#"command(name = "c", run = "test $P = VALUE", env = {"P": secret("db-password")})"#;
+    let workflow =
+        format!(r#"workflow(name = "guarded", flow = {step}, triggers = [on_signal("go")])"#);
+    std::fs::write(&file, workflow.replace("VALUE", VALUE)).expect("a file");
+    let mesonctl = |arguments: &[&str]| pool.mesonctl(arguments).expect("it succeeds");
+    mesonctl(&["deploy", &file.display().to_string()]);
+    mesonctl(&["secret", "remove", "db-password"]);
+    mesonctl(&["signal", "go"]);
+    let run = wait_for("a run", DEADLINE, || {
+        let runs = pool.json(&["runs"])?;
+        runs["items"][0]["id"].as_str().map(str::to_owned)
+    });
+    let failed = ended(&pool, &run);
+    assert_eq!(failed["state"], "failed");
+    assert!(
+        failed["error"].to_string().contains("db-password"),
+        "{failed:#}"
+    );
+
+    let refused = pool
+        .mesonctl(&["retry", &run])
+        .expect_err("the secret is missing");
+    assert!(
+        format!("{refused:#}").contains("db-password"),
+        "{refused:#}"
+    );
+    set(&pool);
+    mesonctl(&["retry", &run]);
+    assert_eq!(ended(&pool, &run)["state"], "succeeded");
+}

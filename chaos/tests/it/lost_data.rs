@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use meson_harness::cluster::{Http, Reading};
+use serde_json::Value;
 
 use crate::{
     cluster::alone,
@@ -140,7 +141,54 @@ async fn node_with_lost_or_old_data_repairs_itself() {
         !refused.status.success() && said.contains("node 1 is down"),
         "{said}"
     );
+    for command in [&["cluster", "drain", "2"][..], &["cluster", "status"]] {
+        let said = text(&succeeds(&three.urls, command).await);
+        let said = Vec::from_iter(said.split_whitespace()).join(" ");
+        assert!(
+            said.contains("without node 2, shards 0, 1, 2, 3 would lose"),
+            "{said}"
+        );
+        assert!(!said.contains("you can stop it"), "{said}");
+    }
+    succeeds(&three.urls, &["cluster", "drain", "2", "--off"]).await;
     succeeds(&three.urls, &["cluster", "remove", "1"]).await;
+    works(&three).await;
+    three.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_restart_waits_for_a_repair() {
+    let _alone = alone();
+    let mut three = Three::start().await;
+    works(&three).await;
+    assert!(three.cluster.stop_node(3).await.unwrap(), "it was killed");
+    std::fs::remove_dir_all(three.cluster.data(3)).expect("a folder");
+    three.cluster.start_node(3).expect("it starts");
+    let (http, nodes) = (
+        Http::new().expect("a client"),
+        three.cluster.directory().nodes,
+    );
+    for node in [1, 2, 3] {
+        succeeds(
+            &three.urls,
+            &["cluster", "drain", &node.to_string(), "--wait"],
+        )
+        .await;
+        assert!(
+            three.cluster.stop_node(node).await.unwrap(),
+            "it was killed"
+        );
+        // A list of runs needs a majority in each shard.
+        let runs = format!("{}/v1/runs", nodes[&(node % 3 + 1)]);
+        let listed = http.get_within(&runs, DEADLINE).await.expect("an answer");
+        assert!(
+            listed
+                .json::<Value>()
+                .is_some_and(|it| it["items"].is_array()),
+            "without node {node}"
+        );
+        three.cluster.start_node(node).expect("it starts");
+    }
     works(&three).await;
     three.cluster.stop().await;
 }

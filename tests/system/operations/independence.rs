@@ -206,5 +206,25 @@ fn region_works_alone_and_champions_survive() {
             );
         }
     }
-    succeeds(&site, ASIA, survivor, TRAINING);
+    let run = succeeds(&site, ASIA, survivor, TRAINING);
+
+    // The lost region may have a later run, or one with the same short id.
+    let run = run["id"].as_str().unwrap();
+    for name in ["last", &run.rsplit('-').next().unwrap()[..6]] {
+        let shown = site.run(&at(
+            &site,
+            ASIA,
+            survivor,
+            &format!("mesonctl status {name}"),
+        ));
+        assert!(
+            shown.contains(run) && shown.contains("warning: "),
+            "{shown}"
+        );
+        let delete = format!("mesonctl delete {name} || test $? = 3");
+        site.prints(
+            &at(&site, ASIA, survivor, &delete),
+            &format!("if you mean {run}"),
+        );
+    }
 }
