@@ -472,8 +472,7 @@ def test_broken_node_is_set_aside_until_a_probe_succeeds(admin):
     with namespace(admin, "broken", volumes=1):
         admin.write("pool.toml", 'nodes.general = { count = 2, cpus = 0.6, mem = "4g" }')
         admin(f"helm install meson {CHART} --wait --set {VALUES},coordinators=1 --set-file pool=pool.toml")
-        with connected(admin):
-            with preferred_second_node(admin):
-                # On this node, the image lacks the executor.
-                admin(f"{images} tag --force localhost/steps:1 localhost/meson:1")
-                check_broken_node(admin, "node-2", 0.5, exclusions, lambda: admin(f"{images} import image.tar"))
+        with connected(admin), preferred_second_node(admin):
+            # On this node, the image lacks the executor.
+            admin(f"{images} tag --force localhost/steps:1 localhost/meson:1")
+            check_broken_node(admin, "node-2", 0.5, exclusions, lambda: admin(f"{images} import image.tar"))

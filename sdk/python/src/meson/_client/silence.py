@@ -73,7 +73,10 @@ class Watch:
             return self._wait(lambda: response.read(size), None, is_large=length is None or length > LARGE)
         except BaseException:
             # Closing the response would wait for the thread that reads it.
-            with suppress(OSError, AttributeError), socket.fromfd(response.fileno(), socket.AF_INET, socket.SOCK_STREAM) as it:
+            with (
+                suppress(OSError, AttributeError),
+                socket.fromfd(response.fileno(), socket.AF_INET, socket.SOCK_STREAM) as it,
+            ):
                 it.shutdown(socket.SHUT_RDWR)
             raise
 
@@ -107,7 +110,7 @@ class Watch:
             return result[0]
 
     def _is_silent(self, least: float) -> bool:
-        """Returns whether the coordinator does not answer a probe within the `least` time, although another one does."""
+        """Returns whether the coordinator answers no probe within the `least` time, although another one does."""
         answers: SimpleQueue[str] = SimpleQueue()
 
         def probe(url: str) -> None:
