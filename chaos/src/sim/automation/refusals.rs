@@ -19,7 +19,7 @@ const PERIOD_MS: u64 = 3_000;
 
 async fn set_secret(engine: &Engine, exists: bool) -> Result<(), EngineError> {
     if exists {
-        let value = String::from("word").into();
+        let value = String::from("made-up-word").into();
         return engine
             .set_secret(SECRET, &value, &Owner::default(), "")
             .await;

@@ -2,10 +2,11 @@
 
 use anyhow::Result;
 use meson_consensus::Shard;
+use meson_engine::{Engine, Layout, ShardKey};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{FAR, Fault, TICK, World};
-use crate::sim::wire::Place;
+use crate::sim::{node::Services, wire::Place};
 
 /// Milliseconds in which a node asks its leader twice whether it is still a member, and gets no answer.
 const UNANSWERED: u64 = 10_000;
@@ -43,15 +44,18 @@ impl World {
                 && log.voters.iter().all(|it| it.get() != node)
                 && shard.members().keys().any(|it| it.get() == node)
         };
-        // A node never erases the first shard.
-        let learner = self
-            .directory
-            .lock()
-            .running
-            .iter()
-            .find_map(|(node, services)| {
-                let mut shards = services.consensus.shards().iter().skip(1);
-                shards.any(|it| is_learner(it, *node)).then_some(*node)
+        let may_erase = |shard: &Shard, engine: &Engine| {
+            let layout = Layout::new(engine.cluster().groups);
+            layout.is_ok_and(|it| it.shard_of(&ShardKey::cluster()) != shard.id())
+        };
+        let running = self.directory.lock().running.clone();
+        let learner = running
+            .into_iter()
+            .find_map(|(node, Services { consensus, engine })| {
+                let mut shards = consensus.shards().iter().filter(|it| is_learner(it, node));
+                shards
+                    .any(|shard| engine.as_ref().is_none_or(|it| may_erase(shard, it)))
+                    .then_some(node)
             });
         let Some(node) = learner else {
             return Ok(());
@@ -62,7 +66,11 @@ impl World {
                 .fault(self.now, "learner cut off", format!("node {node}"));
             let cut = self.isolation(node);
             self.begin(&cut)?;
-            self.aimed = Some((cut, self.now + UNANSWERED));
+            // The end of another fault could connect it again.
+            self.is_aiming = false;
+            self.pass(UNANSWERED)?;
+            self.is_aiming = true;
+            self.end(&cut)?;
         }
         Ok(())
     }
