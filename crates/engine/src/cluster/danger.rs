@@ -34,6 +34,8 @@ impl Cluster {
                 Some(_) => {}
             }
         }
+        let drained = states.iter().filter(|(_, it)| it.draining);
+        missing.drained = drained.map(|(node, _)| node.get()).collect();
         for shard in self.shards() {
             let nodes = topology.awaiting_repair(shard.id()).map(NodeId::get);
             missing.repairing.insert(shard.id().get(), nodes.collect());

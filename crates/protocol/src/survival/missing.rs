@@ -13,6 +13,8 @@ pub struct Missing {
     pub stalled: BTreeSet<u64>,
     /// For each shard, the nodes whose replicas are not rebuilt yet. They may be no voters at the moment.
     pub repairing: BTreeMap<u16, BTreeSet<u64>>,
+    /// They count only against the stop of another node, because their operators may stop them at any time.
+    pub drained: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +28,7 @@ pub enum Leaving {
 impl Missing {
     fn cause(&self, shard: u16, node: u64) -> Option<&'static str> {
         if self.unreachable.contains(&node) {
-            Some("is down or unreachable")
+            Some("is down, unreachable or out of service")
         } else if self
             .repairing
             .get(&shard)
@@ -67,14 +69,19 @@ impl Missing {
                 continue;
             }
             voters.retain(|it| leaving == Leaving::Stop || *it != node);
-            if !self.stops(shard, &voters, &[node]) {
+            let cause = |other: &u64| {
+                let may_stop = leaving == Leaving::Stop && self.drained.contains(other);
+                self.cause(shard, *other)
+                    .or(may_stop.then_some("is drained"))
+            };
+            if !lacks_majority(&voters, |it| *it == node || cause(it).is_some()) {
                 continue;
             }
             danger.shards.push(shard);
             let mut all = self.repairing.get(&shard).cloned().unwrap_or_default();
             all.extend(voters);
             for other in all.iter().filter(|it| **it != node) {
-                if let Some(cause) = self.cause(shard, *other) {
+                if let Some(cause) = cause(other) {
                     missing.insert(*other);
                     causes.insert(format!("node {other} {cause}"));
                 }
@@ -139,6 +146,17 @@ mod tests {
                 expected == Some(&[]) && !voters.is_empty()
             );
         }
+    }
+
+    #[test]
+    fn only_one_of_three_nodes_can_be_drained_for_a_stop() {
+        let missing = Missing {
+            drained: [2].into(),
+            ..Missing::default()
+        };
+        let needs = |node, leaving| missing.danger(node, leaving, [(0, vec![1, 2, 3])]).missing;
+        assert_eq!(needs(3, Stop), [2]);
+        assert!(needs(2, Stop).is_empty() && needs(3, Removal).is_empty());
     }
 
     #[test]

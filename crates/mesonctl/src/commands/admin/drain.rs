@@ -2,17 +2,22 @@
 
 use std::time::Duration;
 
-use meson_protocol::api::{ClusterView, Danger, DrainNode, Loss, PartKind};
+use meson_protocol::api::{ClusterView, Danger, DrainNode, Loss, PartKind, ShardView};
 use meson_protocol::survival::{Leaving, Missing};
 use serde_json::Value;
 
 use crate::api::client::Client;
+use crate::api::patience::with_jitter;
 use crate::failure::Failure;
 
 const DRAIN_POLL: Duration = Duration::from_millis(200);
 /// Together 20 seconds.
 const DRAIN_POLLS: u32 = 100;
 const DANGER_POLL: Duration = Duration::from_secs(1);
+/// For this time, a coordinator of an earlier release shows a silent node as `up`.
+const REPORTS_EXPIRE: Duration = Duration::from_secs(3);
+/// Together the time for an election. A shard without a leader may still elect the drained node.
+const ELECTION_POLLS: u32 = 15;
 
 pub(super) async fn set(client: &Client, node: u64, on: bool) -> Result<(), Failure> {
     let path = format!("/v1/cluster/nodes/{node}/drain");
@@ -26,12 +31,20 @@ pub(super) async fn run(client: &Client, node: u64, wait: bool) -> Result<Option
     loop {
         if wait {
             wait_until_safe(client, node).await?;
+            let nodes = patient.cluster().await?.nodes;
+            if nodes.iter().any(|it| it.id == node && it.state == "down") {
+                return Ok(None);
+            }
         }
         set(client, node, true).await?;
         wait_until_drained(&patient, node).await?;
         match danger_of(&patient, node).await? {
             None => return Ok(None),
-            Some(_) if wait => {}
+            // Another command may have drained another node at the same time, and now waits for this one.
+            Some(_) if wait => {
+                set(client, node, false).await?;
+                tokio::time::sleep(with_jitter(DANGER_POLL)).await;
+            }
             Some(Danger {
                 message,
                 is_lasting: true,
@@ -75,7 +88,11 @@ async fn danger_of(client: &Client, node: u64) -> Result<Option<Danger>, Failure
     if let Some(danger) = loss.and_then(|it| it.danger) {
         return Ok(Some(danger).filter(|it| !it.shards.is_empty()));
     }
-    Ok(danger_in_earlier_release(&cluster, node))
+    if let Some(danger) = danger_in_earlier_release(&cluster, node) {
+        return Ok(Some(danger));
+    }
+    tokio::time::sleep(REPORTS_EXPIRE).await;
+    Ok(danger_in_earlier_release(&client.cluster().await?, node))
 }
 
 /// Such a coordinator names repairs only in the text of its problems.
@@ -86,6 +103,8 @@ fn danger_in_earlier_release(cluster: &ClusterView, node: u64) -> Option<Danger>
             |it: &String| it.contains(&format!("node {} is being repaired", other.id));
         if other.state == "down" || other.problem.is_some() {
             missing.unreachable.insert(other.id);
+        } else if other.state == "draining" {
+            missing.drained.insert(other.id);
         } else if cluster.problems.iter().any(names_repair) {
             for shard in &cluster.shards {
                 missing
@@ -106,7 +125,7 @@ async fn wait_until_safe(client: &Client, node: u64) -> Result<(), Failure> {
     while let Some(danger) = danger_of(&client, node).await? {
         if danger.is_lasting {
             return Err(Failure::input(format!(
-                "{}; add a node or a witness, or accept a pause and drain without --wait",
+                "{}; add a node or a witness, or accept a pause and stop the node without a drain",
                 danger.message
             )));
         }
@@ -121,9 +140,10 @@ async fn wait_until_safe(client: &Client, node: u64) -> Result<(), Failure> {
 }
 
 async fn wait_until_drained(client: &Client, node: u64) -> Result<(), Failure> {
-    for _ in 0..DRAIN_POLLS {
+    for poll in 0..DRAIN_POLLS {
         let cluster = client.cluster().await?;
-        if cluster.shards.iter().all(|it| it.leader != Some(node)) {
+        let has_moved = |it: &ShardView| it.leader.map_or(poll >= ELECTION_POLLS, |it| it != node);
+        if cluster.shards.iter().all(has_moved) {
             return Ok(());
         }
         tokio::time::sleep(DRAIN_POLL).await;
