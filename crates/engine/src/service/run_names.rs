@@ -71,13 +71,17 @@ impl Engine {
         }
 
         if ids.len() > 1 {
-            let reason = format!("{name} is short for {}", listed(ids));
+            let more = if ids.len() >= NAMED {
+                ", and maybe others"
+            } else {
+                ""
+            };
+            let reason = format!("{name} is short for {}{more}", listed(ids));
             return Err(refuse(reason, "use more characters"));
         }
         let id = ids.pop();
-        let lacks_last = name == "last" && id.is_none();
         if let Some(MissingShard { reason, .. }) =
-            missing.first().filter(|_| !partial || lacks_last)
+            missing.first().filter(|_| !partial || id.is_none())
         {
             let remedy = match &id {
                 Some(id) => format!("if you mean {id}, use that id"),
@@ -90,7 +94,7 @@ impl Engine {
                 reason,
             });
         }
-        if lacks_last {
+        if name == "last" && id.is_none() {
             let of = String::from_iter(workflow.iter().map(|it| format!(" of {it}")));
             return Err(EngineError::BadInput {
                 action: "find your last run",

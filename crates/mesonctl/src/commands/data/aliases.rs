@@ -193,8 +193,10 @@ async fn set_to_any(
             .await
     };
     let RunDetail { run, .. } = found.await.map_err(|failure: Failure| match refusal {
-        Some(refusal) => refusal.and(&format!("note: {}", failure.reason())),
-        None => failure,
+        Some(refusal) if matches!(failure, Failure::Input(_)) => {
+            refusal.and(&format!("note: {}", failure.reason()))
+        }
+        _ => failure,
     })?;
     let version = promote(client, &run, alias, selection, owner.as_ref())?;
     show::print(json, &json!({ "id": version }), |_| {
