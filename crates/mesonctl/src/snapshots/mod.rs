@@ -47,11 +47,11 @@ fn transcript() -> String {
         ),
         (
             "explain FAILED",
-            explain::text(&answer("failed explain"), error, false),
+            explain::text(&answer("failed explain"), error, None, false),
         ),
         (
             "explain LOOP",
-            explain::text(&answer("loop explain"), None, false),
+            explain::text(&answer("loop explain"), None, None, false),
         ),
         (
             "history FAILED",

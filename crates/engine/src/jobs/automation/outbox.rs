@@ -105,6 +105,8 @@ async fn start_one(
             Ok(_) => return Ok(None),
             Err(error) if error.is_transient() => return Err(error),
             Err(error) if is_started(workflow, &id, &error).await? => return Ok(None),
+            // Its remedy is for a file, but the cause may be in an event or in the cluster.
+            Err(error @ EngineError::Rejected { .. }) => error.to_string(),
             Err(error) => format!("{error}; {}", error.remedy()),
         },
     };

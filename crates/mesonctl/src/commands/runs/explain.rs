@@ -50,9 +50,13 @@ pub(crate) async fn print_run(
         Some(view) => failures::of_run(client, &view.run, verbose).await,
         None => String::new(),
     };
+    let advice = view
+        .as_ref()
+        .and_then(|it| super::takeover::advice_for_refusal(&it.run));
     let error = view.and_then(|view| view.run.error);
     show::print(json, &explanation, |it| {
-        text(it, error.as_deref(), verbose) + causes.strip_prefix('\n').unwrap_or_default()
+        text(it, error.as_deref(), advice.as_deref(), verbose)
+            + causes.strip_prefix('\n').unwrap_or_default()
     })
 }
 
@@ -76,8 +80,13 @@ pub(crate) async fn print_step(
     })
 }
 
-/// Explains a run. `error`: why it has failed.
-pub(crate) fn text(explanation: &RunExplanation, error: Option<&str>, verbose: bool) -> String {
+/// Explains a run. `error`: why it has failed. `advice` replaces the hint about its log.
+pub(crate) fn text(
+    explanation: &RunExplanation,
+    error: Option<&str>,
+    advice: Option<&str>,
+    verbose: bool,
+) -> String {
     let RunExplanation { run: id, state, .. } = explanation;
     let Some(error) = error else {
         return tidy(&run(explanation), verbose);
@@ -86,9 +95,10 @@ pub(crate) fn text(explanation: &RunExplanation, error: Option<&str>, verbose: b
     let step = changes.and_then(|it| it.failed.first());
     let step = step.map_or_else(String::new, |it| format!(" {}", it.step));
     let text = format!(
-        "{} {id} {state}\n  {}\n  `mesonctl logs {id}{step}` shows the output\n{}",
+        "{} {id} {state}\n  {}\n  {}\n{}",
         mark(state),
         errors::line(error, verbose),
+        advice.unwrap_or(&format!("`mesonctl logs {id}{step}` shows the output")),
         changes.map(changed).unwrap_or_default()
     );
     terminal::wrap(&text)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meson_core::run::RunCode;
+use meson_core::run::view::RunView;
 use meson_core::text::without_middle;
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, RunDetail, SubmitRun};
@@ -145,10 +146,22 @@ async fn note_defaults(client: &Client, detail: &RunDetail, request: &SubmitRun)
     }
 }
 
+/// Returns how to continue a run that has failed without any attempt, as after a refused start.
+pub(crate) fn advice_for_refusal(run: &RunView) -> Option<String> {
+    let has_begun = run
+        .steps
+        .iter()
+        .any(|it| it.state == "failed" || it.attempts > 0);
+    (run.state == "failed" && !has_begun)
+        .then(|| format!("remove the cause, and use `mesonctl retry {}`", run.id))
+}
+
 /// Returns the end of a run's status: what it has taken over, and how to continue after its failure.
 pub(crate) fn text(detail: &RunDetail) -> String {
     let mut parts = vec![detail.taken_over.join("\n")];
-    if detail.run.state == "failed" {
+    if let Some(advice) = advice_for_refusal(&detail.run) {
+        parts.push(advice);
+    } else if detail.run.state == "failed" {
         parts.push(format!(
             "to continue with corrected code: {}",
             command(&detail.run.id)
