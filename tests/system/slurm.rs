@@ -351,20 +351,11 @@ fn step_waits_while_slurm_refuses_all_jobs_of_its_pool() {
     let Some(slurm) = Slurm::start(&ONE) else {
         return;
     };
-    let dev = Dev::with_pools(&slurm.pool("reservation = \"later\""));
+    slurm.run("scontrol", &["update", "partitionname=main", "reqresv=yes"]);
+    let dev = Dev::with_pools(&slurm.pool(""));
     let id = submit_small(&dev);
     reasons(&dev, &id, "small", "correct the pool or Slurm");
-    let users = format!("users={}", meson_tests::slurm::user());
-    let reserve = [
-        "create",
-        "reservation",
-        "reservationname=later",
-        "starttime=now",
-        "duration=60",
-        "nodes=ALL",
-        &users,
-    ];
-    slurm.run("scontrol", &reserve);
+    slurm.run("scontrol", &["update", "partitionname=main", "reqresv=no"]);
     dev.succeeds(&id);
     assert_eq!(find_step(&dev.run(&id), "small").unwrap()["attempts"], 1);
 }
