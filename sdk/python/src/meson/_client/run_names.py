@@ -37,4 +37,4 @@ def _ask(client: Client, name: str, query: dict[str, str]) -> tuple[str, bool]:
     missing = found.get("missing")
     if missing:
         warn_user(f"{name} may mean a run in an unavailable shard: {missing[0]['reason']}")
-    return found["id"] or name, not missing
+    return found.get("id") or name, not missing
