@@ -272,7 +272,8 @@ class Client:
                 if _is_timeout(error):
                     raise socket.timeout("timed out") from None
 
-        watch, may_leave = silence.Watch(self._opener, url, self._urls, round), patience.may_repeat(kind, is_pending=True)
+        watch = silence.Watch(self._opener, url, self._urls, round)
+        may_leave = patience.may_repeat(kind, is_pending=True)
         try:
             if self._checks_listener:
                 listener.check(url)
