@@ -190,7 +190,12 @@ fn fault_of_kubernetes_fails_no_run_while_the_token_is_invalid() {
     }
 
     // The same for a right that is taken away.
-    leaves_nothing(&cluster);
+    wait_for("no Pod is left", DEADLINE, || {
+        cluster
+            .kubectl(&["get", "pods", "-o", "name"])
+            .is_empty()
+            .then_some(())
+    });
     cluster.kubectl(&["delete", "rolebinding", "meson"]);
     wait_for("the right is gone", DEADLINE, || {
         let asked = cluster.try_kubectl(&["auth", "can-i", "create", "pods", "--as=guest"]);
