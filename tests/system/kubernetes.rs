@@ -160,6 +160,7 @@ const WITHOUT_RETRIES: &str =
     r#"workflow(name = "w", flow = command(name = "c", run = "true", retries = 0))"#;
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the fault lasts a real minute")]
 fn fault_of_kubernetes_fails_no_run_while_the_token_is_invalid() {
     let Some((cluster, dev)) = start() else {
         return;
