@@ -18,7 +18,7 @@ use meson_engine::{
     standby::Outage,
 };
 use meson_protocol::token::ClusterSecret;
-use tokio::{sync::mpsc, task::spawn_local, time::sleep};
+use tokio::{runtime::Handle, sync::mpsc, task::spawn_local, time::sleep};
 
 use super::{
     client::FOUNDERS,
@@ -121,6 +121,15 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
     let Some(secret) = ClusterSecret::new(*b"the secret of a simulation") else {
         panic!("the secret is too short");
     };
+    let runtime = Handle::current().id();
+    let clock = move || {
+        let is_own = Handle::try_current().is_ok_and(|it| it.id() == runtime);
+        assert!(
+            is_own,
+            "this is not the time of node {node}; use `with_engine`"
+        );
+        clock.now()
+    };
     let mut options = EngineOptions::new(clock, start.seed, secret);
     options.spawners = vec![Arc::new(Thread::current())];
     options.region = start.region(start.node).to_owned();
@@ -159,6 +168,7 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
     let services = Services {
         consensus,
         engine: Some(engine.clone()),
+        runtime: Handle::current(),
     };
     directory.lock().running.insert(start.node, services);
     loop {

@@ -112,6 +112,7 @@ async fn serve(start: Start, clients: Clients, turnover: Turnover) {
         Err(error) => panic!("node {} does not start: {error}", start.node),
     };
     let services = Services {
+        runtime: tokio::runtime::Handle::current(),
         consensus: node.clone(),
         engine: None,
     };

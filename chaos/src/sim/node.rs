@@ -69,6 +69,16 @@ pub(super) struct Services {
     pub(super) consensus: ConsensusNode,
     /// `None` if only the consensus is simulated.
     pub(super) engine: Option<Engine>,
+    /// It has the node's time.
+    pub(super) runtime: tokio::runtime::Handle,
+}
+
+impl Services {
+    /// Lets the world call the engine between two steps of the node. Outside of its runtime, the engine would see the real time.
+    pub(super) fn with_engine<T>(&self, call: impl FnOnce(&Engine) -> T) -> Option<T> {
+        let _context = self.runtime.enter();
+        self.engine.as_ref().map(call)
+    }
 }
 
 /// All nodes whose processes have started.

@@ -46,9 +46,7 @@ impl World {
                     self.disks
                         .victim
                         .is_none_or(|(victim, bad)| victim != node || it.consensus.folder() > bad)
-                        && it
-                            .engine
-                            .is_some_and(|it| it.repaired(drop).now_or_never().is_some())
+                        && it.with_engine(|it| it.repaired(drop).now_or_never()) == Some(Some(()))
                 })
             })
     }
@@ -101,7 +99,6 @@ impl World {
         else {
             return Ok(());
         };
-        // The engine would read its clock, which is the real one outside of the node's steps.
         let replicas = services.consensus.shards().iter();
         let version = replicas
             .filter_map(|it| stored_version(it).now_or_never()?.ok()?)

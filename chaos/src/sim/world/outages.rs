@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fs, time::Duration};
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
 use meson_consensus::{ClusterId, ConsensusNode, Consistency, NodeId, Options, Shard};
+use meson_engine::Engine;
 use rand::RngExt;
 
 use super::{Fault, World, shards};
@@ -58,9 +59,9 @@ impl World {
     }
 
     pub(in crate::sim) fn drain(&self, node: u64, on: bool) {
-        if let Some(engine) = self.directory.get(node).and_then(|it| it.engine) {
+        if let Some(services) = self.directory.get(node) {
             // A node drains itself without a wait.
-            engine.drain(NodeId::new(node), on).now_or_never();
+            services.with_engine(|it| it.drain(NodeId::new(node), on).now_or_never());
         }
     }
 
@@ -99,11 +100,9 @@ impl World {
             .get(node)
             .inspect(|it| it.consensus.probe_disk());
         self.pass(YIELDS_WITHIN)?;
-        let other = self
-            .directory
-            .get(node % FOUNDERS + 1)
-            .and_then(|it| it.engine);
-        let leader = other.and_then(|it| it.cluster().shards.first()?.leader);
+        let other = self.directory.get(node % FOUNDERS + 1);
+        let view = other.and_then(|it| it.with_engine(Engine::cluster));
+        let leader = view.and_then(|it| it.shards.first()?.leader);
         ensure!(
             leader != Some(node),
             "node {node} keeps a shard in spite of its disk"

@@ -6,7 +6,7 @@ use meson_engine::{Engine, Layout, ShardKey};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{FAR, Fault, TICK, World};
-use crate::sim::{node::Services, wire::Place};
+use crate::sim::wire::Place;
 
 /// Milliseconds in which a node asks its leader twice whether it is still a member, and gets no answer.
 const UNANSWERED: u64 = 10_000;
@@ -49,14 +49,13 @@ impl World {
             layout.is_ok_and(|it| it.shard_of(&ShardKey::cluster()) != shard.id())
         };
         let running = self.directory.lock().running.clone();
-        let learner = running
-            .into_iter()
-            .find_map(|(node, Services { consensus, engine })| {
-                let mut shards = consensus.shards().iter().filter(|it| is_learner(it, node));
-                shards
-                    .any(|shard| engine.as_ref().is_none_or(|it| may_erase(shard, it)))
-                    .then_some(node)
-            });
+        let learner = running.into_iter().find_map(|(node, services)| {
+            let shards = services.consensus.shards().iter();
+            shards
+                .filter(|it| is_learner(it, node))
+                .any(|shard| services.with_engine(|it| may_erase(shard, it)) != Some(false))
+                .then_some(node)
+        });
         let Some(node) = learner else {
             return Ok(());
         };
