@@ -23,6 +23,7 @@ const PAGE: &str = "/";
 /// This route reads the references in all shards. Without one of them, it would report used data as unused.
 const USAGE: &str = "/v1/store";
 const RUNS: &str = "/v1/runs";
+const RUN_NAME: &str = "/v1/run-name";
 
 pub(super) struct Read {
     route: String,
@@ -41,7 +42,9 @@ impl Prober {
             .get(node, &format!("/v1/artifacts/{}/{run}", self.name))
             .await
             .unwrap_or_default();
-        let value = |name: &str| match name {
+        let value = |route: &str, name: &str| match name {
+            // Any other name could mean a run in a lost shard.
+            "name" if route == RUN_NAME => run.to_owned(),
             "run" | "id" => run.to_owned(),
             "name" => self.name.clone(),
             "workflow" => format!("{}_schedule", self.name),
@@ -65,11 +68,11 @@ impl Prober {
             for parameter in get["parameters"].as_array().into_iter().flatten() {
                 let name = parameter["name"].as_str().unwrap_or_default();
                 if parameter["in"] == "path" {
-                    path = path.replace(&format!("{{{name}}}"), &value(name));
+                    path = path.replace(&format!("{{{name}}}"), &value(route, name));
                 } else if parameter["required"] == true
                     || ["partial", "all", "errors", "limit"].contains(&name)
                 {
-                    path.push_str(&format!("{name}={}&", value(name)));
+                    path.push_str(&format!("{name}={}&", value(route, name)));
                 }
             }
             let status = repeat(deadline, async || {
