@@ -372,15 +372,15 @@ fn replicas(world: &World) -> Result<Vec<Replica>> {
     };
     let mut all = Vec::new();
     for (node, services) in &running {
-        let view = services.engine.as_ref().and_then(|engine| {
-            let read = engine.replicas(true).now_or_never();
-            read?.ok()
-        });
+        let view = services.with_engine(|it| it.replicas(true).now_or_never()?.ok());
+        let view = view.flatten();
         ensure!(view.is_some(), "node {node} cannot be read");
         let states = view.into_iter().flat_map(|view| view.shards);
-        let shards = services.engine.iter().flat_map(|it| it.cluster().shards);
+        let shards = services.with_engine(|it| it.cluster().shards);
         let own = Vec::from_iter(
             shards
+                .into_iter()
+                .flatten()
                 .filter(|it| it.replicas.contains(node))
                 .map(|it| it.id),
         );
