@@ -102,6 +102,12 @@ impl SlurmError {
         matches!(self, Self::Unavailable { .. } | Self::TimedOut { .. })
     }
 
+    /// Returns whether Slurm has refused the request, and waiting would not help.
+    #[must_use]
+    pub fn is_lasting_refusal(&self) -> bool {
+        matches!(self, Self::Refused { .. }) && !self.is_not_now()
+    }
+
     /// Returns whether Slurm takes no further job now, for example until another job of the user has ended.
     pub fn is_not_now(&self) -> bool {
         match self {

@@ -594,20 +594,18 @@ async fn submit(
     let unfit = job.excluded.len();
     job.excluded.extend(broken_nodes(&info));
     let mut answer = slurm.submit(&job).await;
-    let is_refused =
-        matches!(&answer, Err(error @ SlurmError::Refused { .. }) if !error.is_not_now());
-    if is_refused && job.excluded.len() > unfit {
+    if answer.as_ref().is_err_and(SlurmError::is_lasting_refusal) && job.excluded.len() > unfit {
         // The options of the step may need a broken node.
         job.excluded.truncate(unfit);
         answer = slurm.submit(&job).await;
     }
-    if matches!(&answer, Err(error @ SlurmError::Refused { .. }) if !error.is_not_now())
+    if answer.as_ref().is_err_and(SlurmError::is_lasting_refusal)
         && let Err(of_plain_job) = slurm.test(&job::plain(pool, job.user.clone())).await
     {
         answer = answer.map_err(|it| it.beside(&of_plain_job));
     }
     match answer {
-        Err(error @ SlurmError::Refused { .. }) if !error.is_not_now() && has_options() => {
+        Err(error) if error.is_lasting_refusal() && has_options() => {
             SubmissionResult::Invalid(format!("{error}; check {SBATCH}"))
         }
         answer => SubmissionResult::Answered(answer),
