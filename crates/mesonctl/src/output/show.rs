@@ -344,8 +344,8 @@ fn leader(cluster: &ClusterView, shard: &ShardView) -> String {
 fn without_majority(cluster: &ClusterView) -> Vec<u16> {
     let has_no_majority = |shard: &&ShardView| {
         let replicas = &shard.replicas;
-        let up = replicas.iter().filter(|node| is_up(cluster, **node));
-        !replicas.is_empty() && 2 * up.count() <= replicas.len()
+        !replicas.is_empty()
+            && meson_protocol::survival::lacks_majority(replicas, |node| !is_up(cluster, *node))
     };
     let shards = cluster.shards.iter().filter(has_no_majority);
     shards.map(|shard| shard.id).collect()

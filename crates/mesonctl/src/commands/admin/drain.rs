@@ -31,8 +31,10 @@ pub(super) async fn run(client: &Client, node: u64, wait: bool) -> Result<Option
     loop {
         if wait {
             wait_until_safe(client, node).await?;
-            let nodes = patient.cluster().await?.nodes;
-            if nodes.iter().any(|it| it.id == node && it.state == "down") {
+            let ClusterView { nodes, shards, .. } = patient.cluster().await?;
+            // A node that has just started can lead before its first report.
+            let leads = shards.iter().any(|it| it.leader == Some(node));
+            if !leads && nodes.iter().any(|it| it.id == node && it.state == "down") {
                 return Ok(None);
             }
         }
