@@ -40,6 +40,10 @@ pub(crate) async fn replicas(
     Ok(HttpResponse::Ok().json(state.engine.replicas(query.digest).await?))
 }
 
+pub(crate) async fn settings(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
+    Ok(HttpResponse::Ok().json(state.engine.settings().await?))
+}
+
 pub(crate) async fn verify(state: Data<ApiOptions>) -> HttpResponse {
     HttpResponse::Ok().json(state.engine.verify().await)
 }

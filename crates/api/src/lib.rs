@@ -19,6 +19,7 @@
 //! * [`openapi`]: describes all routes in the OpenAPI format.
 //! * [`access`]: tokens, permissions, private owners, audit log. [`requests`]: metrics of requests. [`extractors`]: errors of
 //!   invalid requests.
+//! * [`forward`]: passes requests on while this node lacks a store.
 //! * [`limits`]: time and memory for request bodies.
 //! * [`options`], [`error`].
 
@@ -31,6 +32,7 @@ mod content;
 mod destination;
 mod error;
 mod extractors;
+mod forward;
 mod gates;
 mod headers;
 mod inputs;

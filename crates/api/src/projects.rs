@@ -48,7 +48,7 @@ pub(crate) async fn missing(
         return Ok(refused(format!("{TOO_OLD}; {UPGRADE}")));
     }
     let area = match place.files(state, owner).await {
-        Err(refusal) if place.store.is_emptied() => return Ok(refused(refusal.to_string())),
+        Err(refusal) if place.store.refusal().is_some() => return Ok(refused(refusal.to_string())),
         area => area?,
     };
     let down = || Error::Down {

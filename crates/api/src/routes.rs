@@ -20,7 +20,7 @@ use meson_protocol::task::{
 use utoipa::openapi::path::ParameterIn;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::access::{Permission, Reads, URLS_ROUTE, WORKER_ROUTE, authorize};
+use crate::access::{AUTHORITY_ROUTE, Permission, Reads, URLS_ROUTE, WORKER_ROUTE, authorize};
 use crate::destination::Destination;
 use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
@@ -123,6 +123,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/tasks/{task}/heartbeat", TASK, NO_OWNER, "Report the silence or the stacks of a running task", to(stacks::heartbeat)).takes::<Heartbeat>().returns::<Instruction>(),
         post("/v1/tasks/{task}/messages", TASK, NO_OWNER, "Report progress or used resources of a running task", to(tasks::message)).takes_media(BYTES).returns_nothing(204),
         get(URLS_ROUTE, TASK, NO_OWNER, "List the URLs of the present coordinators", to(tasks::coordinators)).lists::<String>(),
+        get(AUTHORITY_ROUTE, TASK, NO_OWNER, "Get the present certificate authorities of the coordinators, as PEM", to(tasks::authority)).returns_media(BYTES),
         post(WORKER_ROUTE, TASK, NO_OWNER, "Report the success of a worker's attempt, and get its next one", to(tasks::work)).takes_media(BYTES).returns_media(BYTES),
         post("/v1/tasks/{task}/gang", TASK, NO_OWNER, "Report the address of a task of a gang, and get those of the others", to(tasks::join_gang)).takes::<GangMember>().returns::<GangHosts>(),
         get("/v1/tasks/{task}/secrets", TASK, NO_OWNER, "Read the secrets that the step of an attempt uses", to(secrets::of_task)).returns::<TaskSecrets>(),
@@ -157,6 +158,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/cluster", VIEWER, NO_OWNER, "Show coordinators and shards", to(cluster::show)).returns::<ClusterView>(),
         get("/v1/cluster/replicas", VIEWER, NO_OWNER, "Show the replicas of this coordinator; `digest=true` hashes their records, and compares nothing", to(cluster::replicas)).query::<cluster::ReplicasQuery>().returns::<ReplicasView>(),
         get("/v1/cluster/losses", VIEWER, NO_OWNER, "Predict what stops without each node, zone, region, store and pool", to(cluster::losses)).lists::<Loss>(),
+        get("/v1/cluster/settings", ADMIN, NO_OWNER, "Show the shared settings of each node, and the stores of the cluster", to(cluster::settings)).returns::<SettingsView>(),
         post("/v1/cluster/verify", ADMIN, NO_OWNER, "Check the files of all coordinators, and compare the replicas of all shards", to(cluster::verify)).returns::<Verification>(),
         get("/v1/cluster/shape", VIEWER, NO_OWNER, "Show the nodes, the groups of shards, and the progress of their change", to(cluster::shape)).returns::<ShapeView>(),
         put("/v1/cluster/shape", ADMIN, NO_OWNER, "Begin a change of the nodes and the groups of shards", to(cluster::reshape)).query::<ReshapeOptions>().takes::<ClusterShape>().returns::<ShapePlan>(),

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use actix_web::web::{Data, Json, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use meson_artifacts::Digest;
+use meson_protocol::api::AUTHORITY_HEADER;
 use meson_protocol::calls::MAX_EXCHANGE_BYTES;
 use meson_protocol::task::{ExecutorMessage, GangHosts, GangMember, MAX_MESSAGE_BYTES};
 use meson_protocol::token::ClusterSecret;
@@ -44,12 +46,21 @@ pub(crate) async fn coordinators(
     place: Place,
     task: Path<String>,
 ) -> Response {
-    Ok(HttpResponse::Ok().json(
-        state
-            .engine
-            .urls_for(task_id(&task)?, &place.residency)
-            .await,
-    ))
+    let urls = state
+        .engine
+        .urls_for(task_id(&task)?, &place.residency)
+        .await;
+    let mut response = HttpResponse::Ok();
+    if let Some(authority) = state.engine.authority() {
+        response.insert_header((AUTHORITY_HEADER, Digest::of(authority.as_bytes()).to_hex()));
+    }
+    Ok(response.json(urls))
+}
+
+/// An empty body: the authorities of the system count.
+pub(crate) async fn authority(state: Data<ApiOptions>) -> HttpResponse {
+    let authority = state.engine.authority().unwrap_or_default();
+    HttpResponse::Ok().content_type(BYTES).body(authority)
 }
 
 pub(crate) async fn work(state: Data<ApiOptions>, task: Path<String>, body: Payload) -> Response {

@@ -2,6 +2,7 @@
 //! use the `object_store` crate.
 
 use std::fs::DirBuilder;
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path as FsPath, PathBuf};
@@ -14,11 +15,12 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, watch};
 
 use crate::clouds::{Bucket, Signing};
 use crate::config::StoreConfig;
 use crate::error::{Error, blocking};
+use crate::gate::{self, Gate, ID_OBJECT, StoreId};
 
 /// An entry of a listing.
 #[derive(Debug, Clone)]
@@ -42,13 +44,20 @@ pub(crate) struct Backend {
 }
 
 #[derive(Clone)]
-enum Connection {
+struct Connection {
+    client: Client,
+    gate: watch::Sender<Gate>,
+    url: Arc<str>,
+}
+
+#[derive(Clone)]
+enum Client {
     Open(Arc<dyn ObjectStore>),
     /// A folder that each request tries to open, until one succeeds.
     Lazy(Arc<(PathBuf, OnceCell<Arc<dyn ObjectStore>>)>),
 }
 
-impl Connection {
+impl Client {
     async fn store(&self) -> Result<&dyn ObjectStore, Error> {
         let (folder, opened) = match self {
             Self::Open(store) => return Ok(&**store),
@@ -59,6 +68,36 @@ impl Connection {
             blocking("open a store", move || open_folder(&folder))
         };
         Ok(&**Box::pin(opened.get_or_try_init(open)).await?)
+    }
+}
+
+impl Connection {
+    async fn store(&self) -> Result<&dyn ObjectStore, Error> {
+        self.pass_gate().await?;
+        self.client.store().await
+    }
+
+    async fn pass_gate(&self) -> Result<(), Error> {
+        let refused = |problem: String| Error::Refused {
+            url: self.url.to_string(),
+            problem,
+        };
+        let expected = gate::pass(&self.gate).await.map_err(refused)?;
+        let (Some(expected), Some(folder)) = (expected, self.url.strip_prefix("file://")) else {
+            return Ok(());
+        };
+        let file = FsPath::new(folder).join(ID_OBJECT);
+        let read = blocking("identify a store", move || match std::fs::read(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(Error::io("read", &file)),
+        });
+        let found = read.await?.and_then(|it| serde_json::from_slice(&it).ok());
+        match found {
+            Some(StoreId { id, .. }) if id == expected => Ok(()),
+            _ => Err(refused(
+                "the cluster's store is not there any more; mount it again".to_owned(),
+            )),
+        }
     }
 }
 
@@ -86,12 +125,17 @@ impl Backend {
             url: config.shown_url(),
             problem,
         };
-        let with = |connection, prefix| Self {
-            connection,
+        let url = config.url.trim_end_matches('/');
+        let with = |client, prefix| Self {
+            connection: Connection {
+                client,
+                gate: watch::Sender::default(),
+                url: url.into(),
+            },
             signing: None,
             authority: None,
             prefix,
-            url: config.url.trim_end_matches('/').to_owned(),
+            url: url.to_owned(),
         };
         if let Some(folder) = config.url.strip_prefix("file://") {
             if let Some(name) = config.options.keys().next() {
@@ -105,22 +149,45 @@ impl Backend {
                     "the path of the folder must be absolute: file:///folder".into(),
                 ));
             }
-            let connection = match is_lazy {
-                true => Connection::Lazy(Arc::new((folder.to_owned(), OnceCell::new()))),
-                false => Connection::Open(open_folder(folder)?),
+            let client = match is_lazy {
+                true => Client::Lazy(Arc::new((folder.to_owned(), OnceCell::new()))),
+                false => Client::Open(open_folder(folder)?),
             };
-            return Ok(with(connection, Path::default()));
+            return Ok(with(client, Path::default()));
         }
         let (bucket, prefix) = Bucket::open(config, true).map_err(problem)?;
         Ok(Self {
             signing: bucket.signing,
             authority: bucket.authority,
-            ..with(Connection::Open(bucket.store), prefix)
+            ..with(Client::Open(bucket.store), prefix)
         })
     }
 
     pub(crate) async fn store(&self) -> Result<&dyn ObjectStore, Error> {
         self.connection.store().await
+    }
+
+    pub(crate) fn gate(&self) -> &watch::Sender<Gate> {
+        &self.connection.gate
+    }
+
+    /// Fails if a write that has just ended may have gone to another place than the store.
+    pub(crate) async fn confirm_write(&self) -> Result<(), Error> {
+        self.connection.pass_gate().await
+    }
+
+    /// Returns the same store without its gate, for the objects that identify it. It signs no requests.
+    pub(crate) fn ungated(&self) -> Self {
+        Self {
+            connection: Connection {
+                gate: watch::Sender::default(),
+                ..self.connection.clone()
+            },
+            signing: None,
+            authority: None,
+            prefix: self.prefix.clone(),
+            url: self.url.clone(),
+        }
     }
 
     /// Returns the folder of a `file://` store.
@@ -162,7 +229,7 @@ impl Backend {
             .put(&self.path(object), PutPayload::from_bytes(bytes))
             .await
             .map_err(self.failed("write", object))?;
-        Ok(())
+        self.confirm_write().await
     }
 
     /// Writes an object unless it exists. Returns whether it was written.
@@ -175,7 +242,7 @@ impl Backend {
             .put_opts(&self.path(object), payload, options)
             .await
         {
-            Ok(_) => Ok(true),
+            Ok(_) => self.confirm_write().await.map(|()| true),
             Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
             Err(error) => Err(self.failed("write", object)(error)),
         }

@@ -35,6 +35,13 @@ pub enum Error {
     },
     #[error("the store [{section}] does not respond")]
     Down { section: String },
+    /// See [`Gate`](crate::Gate).
+    #[error("cannot use {url}: {problem}")]
+    Refused {
+        url: String,
+        /// The cause and the remedy.
+        problem: String,
+    },
     /// The content does not have the expected digest.
     #[error(
         "digest mismatch: expected {expected}, got {actual} at {location}; this copy is damaged: run the step that produced it again, which replaces the copy"
@@ -110,6 +117,7 @@ impl Error {
             self,
             Self::Store { .. }
                 | Self::Down { .. }
+                | Self::Refused { .. }
                 | Self::Io { .. }
                 | Self::Changed { .. }
                 | Self::Cancelled { .. }

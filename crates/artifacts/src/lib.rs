@@ -19,7 +19,7 @@
 //! Imports point down this list: `bundle`; `project`; `regions`, `lost_logs`, `marker`, `reports`, `external`;
 //! `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
 //! `store`, `cutting`, `seal`; `upload`, `download`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
-//! `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
+//! `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`, `gate`; `digest`.
 
 mod archive;
 mod areas;
@@ -35,6 +35,7 @@ mod digest;
 mod download;
 mod error;
 mod external;
+mod gate;
 mod hashing;
 mod inventory;
 mod linking;
@@ -67,6 +68,7 @@ pub use digest::{Digest, ParseDigestError};
 pub use download::{BlobSource, fetch, unpack_download, verify_download};
 pub use error::Error;
 pub use external::{Access, External};
+pub use gate::{Gate, ID_OBJECT, Sight, StoreId};
 pub use inventory::StoredObject;
 pub use linking::Linkable;
 pub use locks::DigestLocks;

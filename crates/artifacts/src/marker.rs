@@ -1,11 +1,14 @@
-//! The object `cluster.json`, which names the cluster that owns a store. Only that cluster deletes data there.
+//! The two objects that describe a store: `store.json` identifies it, and `cluster.json` names the cluster that owns it. Only that
+//! cluster deletes data there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+use crate::gate::{ID_OBJECT, StoreId};
 use crate::store::BlobStore;
 
 const OBJECT: &str = "cluster.json";
@@ -36,12 +39,50 @@ impl BlobStore {
     /// # Errors
     /// The marker is damaged, or an error of the store.
     pub async fn marker(&self) -> Result<Option<Marker>, Error> {
-        let bytes = match self.backend.get(OBJECT).await {
+        self.read_description(OBJECT).await
+    }
+
+    /// Returns whether the store has a marker, even a damaged one.
+    ///
+    /// # Errors
+    /// An error of the store.
+    pub async fn is_marked(&self) -> Result<bool, Error> {
+        Ok(self.backend.ungated().size(OBJECT).await?.is_some())
+    }
+
+    /// Returns `None` if the store has no id.
+    ///
+    /// # Errors
+    /// The id is damaged, or an error of the store.
+    pub async fn id(&self) -> Result<Option<StoreId>, Error> {
+        self.read_description(ID_OBJECT).await
+    }
+
+    /// Gives the store an id, unless it has one.
+    ///
+    /// # Errors
+    /// An error of the store.
+    pub async fn create_id(&self, id: &StoreId) -> Result<(), Error> {
+        let backend = self.backend.ungated();
+        backend.create(ID_OBJECT, encode(id)).await.map(drop)
+    }
+
+    /// # Errors
+    /// An error of the store.
+    pub async fn replace_id(&self, id: &StoreId) -> Result<(), Error> {
+        self.backend.put(ID_OBJECT, encode(id)).await
+    }
+
+    async fn read_description<T: DeserializeOwned>(
+        &self,
+        object: &str,
+    ) -> Result<Option<T>, Error> {
+        let bytes = match self.backend.ungated().get(object).await {
             Err(Error::NotFound { .. }) => return Ok(None),
             read => read?,
         };
         serde_json::from_slice(&bytes).map_err(|error| Error::Config {
-            url: self.backend.location(OBJECT),
+            url: self.backend.location(object),
             problem: format!("{error}; write this file again with `mesond take-store`"),
         })
     }
@@ -61,7 +102,7 @@ impl BlobStore {
     }
 }
 
-fn encode(marker: &Marker) -> Bytes {
+fn encode(value: &impl Serialize) -> Bytes {
     // It has only texts and numbers.
-    serde_json::to_vec_pretty(marker).unwrap_or_default().into()
+    serde_json::to_vec_pretty(value).unwrap_or_default().into()
 }

@@ -248,7 +248,7 @@ pub(crate) async fn store(
         Ok(()) => {
             let finished = upload.finish().await;
             finished.map_err(backend.failed("write", object))?;
-            Ok(())
+            backend.confirm_write().await
         }
         Err(error) => {
             if let Err(error) = upload.abort().await {

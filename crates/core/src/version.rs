@@ -76,6 +76,8 @@ impl ClusterVersion {
     pub const WORKERS: Self = Self::V3;
 
     pub const CHECKPOINT_RETENTION: Self = Self::V4;
+    /// Each store that the cluster uses has the file `cluster.json`.
+    pub const STORE_MARKERS: Self = Self::V4;
     /// Searches without checkpoints, or over names with dots or dashes.
     pub const CURVE_SEARCH: Self = Self::V4;
     pub const DATED_ATTEMPTS: Self = Self::V4;

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use futures::future::join_all;
-use meson_artifacts::{Digest, Marker, Store, Stores};
+use futures::future::{join_all, select_all};
+use meson_artifacts::{Digest, Gate, Marker, Store, Stores};
 use meson_consensus::{ConsensusNode, Members, NodeId};
-use meson_engine::Engine;
 use meson_engine::bootstrap::new_incarnation;
+use meson_engine::{Engine, new_store_id};
+use meson_protocol::api::KnownStore;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -90,7 +91,7 @@ impl Claim {
         }
     }
 
-    fn has_data(&self) -> bool {
+    pub(crate) fn has_data(&self) -> bool {
         !ConsensusNode::is_new(self.data.join("shards"))
     }
 
@@ -117,8 +118,13 @@ impl Claim {
             .collect()
     }
 
-    /// Fails if this node was replaced. Succeeds if no store answers.
-    pub(crate) async fn check_start(&self, joins: bool) -> Result<(), ConfigError> {
+    /// Decides whether a node without data joins, and sets that in the configuration. Fails if this node was replaced. Succeeds
+    /// if no store answers.
+    pub(crate) async fn admit(&self, config: &mut Config) -> Result<(), ConfigError> {
+        if let Some(cluster) = config.cluster.as_mut().filter(|it| !it.join) {
+            cluster.join = self.is_added_to(&cluster.members()).await;
+        }
+        let joins = config.cluster.as_ref().is_some_and(|it| it.join);
         if (joins || self.has_data())
             && let Some(problem) = self
                 .markers()
@@ -133,7 +139,7 @@ impl Claim {
 
     /// Returns whether this node has no data, and the store belongs to a cluster of other `members`. Enough such nodes would
     /// otherwise found a second cluster, because the existing one does not answer them.
-    pub(crate) async fn is_added_to(&self, members: &Members) -> bool {
+    async fn is_added_to(&self, members: &Members) -> bool {
         if self.has_data() {
             return false;
         }
@@ -161,19 +167,19 @@ impl Claim {
             .any(|it| self.matches(it) && it.nodes.len() > 1)
     }
 
-    /// Returns why this node should not use the store. A node without data begins a new cluster, unless it `joins`.
+    /// Returns the problem with the owner of the store. With `founds`, this node would begin a new cluster.
     pub(crate) async fn problem(
         &self,
         store: &Store,
-        joins: bool,
+        founds: bool,
     ) -> anyhow::Result<Option<String>> {
         Ok(match store.blobs.marker().await? {
             Some(marker) if !self.matches(&marker) => Some(self.foreign(&marker)),
-            Some(marker) if !joins && !self.has_data() => Some(format!(
+            Some(marker) if founds => Some(format!(
                 "it belongs to the existing cluster {:?}, and this node has no data; give a new cluster its own `url` in [store], or restore a backup first",
                 marker.name
             )),
-            Some(marker) => self.retirement(&marker),
+            Some(_) => None,
             None => self.has_marked(store).then(|| EMPTIED.to_owned()),
         })
     }
@@ -192,7 +198,7 @@ impl Claim {
         )
     }
 
-    fn has_marked(&self, store: &Store) -> bool {
+    pub(crate) fn has_marked(&self, store: &Store) -> bool {
         self.notes
             .marked_stores
             .get(&store.section())
@@ -216,6 +222,7 @@ impl Claim {
         warnings: watch::Sender<Vec<String>>,
     ) -> String {
         let mut problems = BTreeMap::new();
+        let mut gates = Vec::from_iter(self.stores.all().iter().map(Store::gate));
         loop {
             let mut pause = CHECK_EVERY;
             for store in self.stores.clone().all() {
@@ -236,6 +243,8 @@ impl Claim {
                     None if store.is_closed() && !engine.is_changing_shape() => Some(format!(
                         "the {name} is retired and empty; remove its section, and restart this node"
                     )),
+                    // The check of the store reports that.
+                    _ if store.refusal().is_some() => None,
                     None => Some(format!("the {name} may be empty: {EMPTIED}")),
                     Some(marker) if self.matches(&marker) => None,
                     Some(marker) => Some(format!(
@@ -250,7 +259,10 @@ impl Claim {
                 }
             }
             warnings.send_replace(problems.values().flatten().cloned().collect());
-            sleep(pause).await;
+            tokio::select! {
+                () = sleep(pause) => {}
+                _ = select_all(gates.iter_mut().map(|it| Box::pin(it.changed()))) => {}
+            }
         }
     }
 
@@ -258,8 +270,15 @@ impl Claim {
     async fn renew(&mut self, store: &Store, engine: &Engine) -> anyhow::Result<Option<Marker>> {
         let proposed = self.notes.id.clone().unwrap_or_else(new_incarnation);
         let id = Some(engine.cluster_id(proposed).await?);
+        // Requests to a new store wait until the cluster has agreed on it.
+        let _ = timeout(
+            CHECK_EVERY,
+            store.gate().wait_for(|it| *it != Gate::Undecided),
+        )
+        .await;
         self.note(Notes {
             id,
+            stores: engine.settings().await?.stores,
             ..self.notes.clone()
         })
         .await?;
@@ -267,10 +286,8 @@ impl Claim {
             timeout(CHECK_EVERY, store.blobs.marker()).await??,
             engine.cluster(),
         );
-        let is_emptied = stored.is_none() && self.has_marked(store);
-        store.set_emptied(is_emptied && self.stores.are_several());
-        if is_emptied {
-            return Ok(None);
+        if store.refusal().is_some() || (stored.is_none() && self.has_marked(store)) {
+            return Ok(stored);
         }
         let nodes = view.nodes.into_iter().map(|it| (it.id, it.addr));
         let wanted = self.marker(store, nodes.collect(), stored.as_ref());
@@ -315,10 +332,24 @@ pub(crate) async fn take(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
         let name = store.name();
         let last = store.blobs.marker().await.unwrap_or_default();
         let marker = claim.marker(store, BTreeMap::new(), last.as_ref());
-        store
-            .blobs
-            .replace_marker(&marker)
-            .await
+        let known = KnownStore::find(&claim.notes.stores, &store.section(), store.blobs.url());
+        let take = async {
+            store.blobs.replace_marker(&marker).await?;
+            // With the id of the cluster's store, a folder that only this node sees would pass for it.
+            match store.blobs.id().await {
+                Ok(found)
+                    if known
+                        .is_none_or(|known| found.as_ref().is_some_and(|it| it.id == known.id)) =>
+                {
+                    Ok(())
+                }
+                Ok(_) | Err(meson_artifacts::Error::Config { .. }) => {
+                    store.blobs.replace_id(&new_store_id(known)).await
+                }
+                Err(error) => Err(error),
+            }
+        };
+        take.await
             .with_context(|| format!("cannot take the {name}"))?;
         println!(
             "the {name} belongs to the cluster {:?}, which will delete all files there that it does not use",

@@ -9,7 +9,7 @@ use anyhow::Context;
 use meson_api::{Api, ApiOptions, Starting, WebFile};
 use meson_consensus::{ConsensusNode, NodeId};
 use meson_engine::machine::ShardMachine;
-use meson_engine::options::{DRILL, EngineOptions};
+use meson_engine::options::{Addresses, DRILL, EngineOptions};
 use meson_engine::standby::{REPLACED, is_replaced};
 use meson_engine::{AtLimit, Engine, bootstrap, cluster_clock};
 use tokio::sync::{Mutex, watch};
@@ -124,12 +124,7 @@ impl Coordinator {
         let mut https = certificates.https()?;
         let stores = config.open_stores()?;
         let claim = Claim::new(&config, stores.clone())?;
-        if let Some(cluster) = config.cluster.as_mut().filter(|it| !it.join) {
-            cluster.join = claim.is_added_to(&cluster.members()).await;
-        }
-        claim
-            .check_start(config.cluster.as_ref().is_some_and(|it| it.join))
-            .await?;
+        claim.admit(&mut config).await?;
         let is_drill = claim.notes.is_drill;
 
         let listen: std::net::SocketAddr = config
@@ -149,6 +144,7 @@ impl Coordinator {
             config.http.advertise.clone()
         };
 
+        let settings = config.shared(&secret);
         let mut options = EngineOptions::new(system::steady_clock(), system::seed(), secret)
             .on_arbiters(system::arbiters());
         options.coordinators = advertise;
@@ -165,6 +161,12 @@ impl Coordinator {
         .concat();
         options.data = Some(data.clone());
         options.retention = config.retention.kept();
+        options.settings = settings;
+        // `mesond dev` has its store in its data folder.
+        options.marked_stores = config
+            .shells
+            .is_none()
+            .then(|| claim.notes.marked_stores.clone());
         if let Ok(Some(every)) = config.verification.every() {
             options.timing.verify_every = every;
         }
@@ -181,6 +183,10 @@ impl Coordinator {
         let member = config.cluster.as_ref();
         let member = member.and_then(|cluster| cluster.own(config.node.id));
         options.http_addr = member.map_or(own_url, |member| member.http.clone());
+        options.addresses = member.map(|it| Addresses {
+            addr: it.addr.clone(),
+            http: it.http.clone(),
+        });
         options.is_drill = is_drill;
         options.is_one_machine = config.shells.is_some();
         options.shells = config.shells.as_ref().map(Into::into);

@@ -7,8 +7,9 @@
 //!   processes of the same program.
 //! * [`find_secrets`]: searches a backup for readable secrets.
 //! * [`coordinator`]: creates, runs and stops a node. [`restore`]: creates the data of a new node from a
-//!   backup. [`check`]: tries a configuration. [`trial`]: runs a step for it.
+//!   backup. [`check`]: tries a configuration. [`install`]: makes a coordinator of this machine.
 //! * [`recover`]: continues without a majority. [`takeover`]: prepares the store after a restore or a recovery.
+//! * [`nodes`]: sends requests to running coordinators.
 //! * [`claim`]: which cluster owns the store. [`notes`]: what a node knows before it opens its data.
 //! * [`convert`]: converts the data from before release 0.1.
 //! * [`cluster`]: connections to other coordinators. [`certificates`]: certificates of this node, and their
@@ -34,7 +35,9 @@ mod dev;
 mod exit;
 mod find_secrets;
 mod folder;
+mod install;
 mod login_node;
+mod nodes;
 mod notes;
 mod notifier;
 mod pools;
@@ -51,7 +54,6 @@ mod system;
 mod takeover;
 mod topology;
 mod traces;
-mod trial;
 mod watchdog;
 
 use std::io::IsTerminal;
@@ -77,11 +79,15 @@ enum Command {
     Dev(dev::Options),
     /// Start a coordinator with a configuration file.
     Start(Configuration),
-    /// Try the store, the pools, the certificates and the permissions of a configuration, and start nothing.
+    /// Install and start a coordinator on this machine, from a file of `mesonctl cluster prepare`. Needs root.
+    ///
+    /// It creates the user, the folders and a systemd unit. It can be repeated, and replaces no data and no keys.
+    Install(install::Options),
+    /// Try the store, the pools, the certificates, the permissions and the other nodes of a configuration, and start nothing.
     Check {
         #[command(flatten)]
         file: Configuration,
-        /// Also run a step in each pool, and wait this long for it, or else two minutes. The coordinator must be running.
+        /// Also read files of each node through the others. Run a step in each pool, and wait this long for it, or else two minutes. The coordinator must be running.
         #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "120")]
         trial: Option<u64>,
     },
@@ -130,7 +136,12 @@ const LOG: &str = "warn,openraft=error,mesond=info,meson_broker=info,meson_engin
 /// Runs the command line. A coordinator serves the files of `interface`.
 pub fn main(interface: &'static [WebFile]) -> ExitCode {
     let command = Cli::parse().command;
-    let filter = EnvFilter::try_from_env("MESON_LOG").unwrap_or_else(|_| EnvFilter::new(LOG));
+    let usual = match command {
+        // It prints the problems of connections itself.
+        Command::Check { .. } => format!("{LOG},meson_transport=error"),
+        _ => LOG.to_owned(),
+    };
+    let filter = EnvFilter::try_from_env("MESON_LOG").unwrap_or_else(|_| EnvFilter::new(usual));
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())
@@ -145,6 +156,7 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
             let trial = trial.map(Duration::from_secs);
             system::run(async move { check::run(&file.config, file.node, trial).await })
         }
+        Command::Install(options) => system::run(install::run(options)),
         Command::Restore(options) => system::run(restore::run(options)),
         Command::FindSecrets(options) => find_secrets::run(&options),
         Command::Recover(options) => system::run(recover::run(options)),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use meson_engine::files;
+use meson_protocol::api::KnownStore;
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "cluster.json";
@@ -15,6 +16,8 @@ pub(crate) struct Notes {
     pub(crate) id: Option<String>,
     /// The URLs of the stores in which this node has last seen the marker of its cluster, by their sections.
     pub(crate) marked_stores: BTreeMap<String, String>,
+    /// A copy of the stores on which the cluster has agreed, by their sections.
+    pub(crate) stores: BTreeMap<String, KnownStore>,
     /// The nodes that a recovery has given up. This node refuses their connections.
     pub(crate) lost: BTreeSet<u64>,
     /// The data comes from `mesond restore --drill`.

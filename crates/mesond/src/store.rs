@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 const CHECK_EVERY: Duration = Duration::from_secs(15);
 /// Interval of checks while it does not.
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
-const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Tries everything that Meson needs of the store.
 pub(crate) async fn problem(blobs: &BlobStore) -> Option<String> {
@@ -38,21 +38,22 @@ pub(crate) fn start(engine: &Engine, stores: &[Store], all: &[Problems]) {
 }
 
 async fn check((store, found, all, metrics): (Store, Problems, Vec<Problems>, Metrics)) {
+    let (mut gate, name) = (store.gate(), store.name());
     loop {
-        // A check would succeed in a new folder, which is in the way of the real one.
-        let problem = match store.is_emptied() {
-            true => Some("it has lost its content".to_owned()),
-            false => problem(&store.blobs).await,
-        };
-        store.set_up(problem.is_none());
-        let pause = match &problem {
+        gate.mark_unchanged();
+        let failure = problem(&store.blobs).await;
+        let cause = store.refusal().or_else(|| {
+            Some(format!(
+                "{}; logs and artifacts cannot be stored or read",
+                failure?
+            ))
+        });
+        store.set_up(cause.is_none());
+        let pause = match &cause {
             None => CHECK_EVERY,
             Some(_) => RECHECK_EVERY,
         };
-        let problem = problem.map(|problem| {
-            let name = store.name();
-            format!("cannot use the object {name}: {problem}; logs and artifacts cannot be stored or read")
-        });
+        let problem = cause.map(|it| format!("cannot use the object {name}: {it}"));
         found.send_if_modified(|known| {
             let problems: Vec<String> = problem.into_iter().collect();
             // Logs only the first error, because its text may change with each check.
@@ -69,6 +70,7 @@ async fn check((store, found, all, metrics): (Store, Problems, Vec<Problems>, Me
         metrics.store_up.set(are_up.into());
         tokio::select! {
             () = sleep(pause) => {}
+            _ = gate.changed() => {}
             // A request has found an outage. Only a check can end it.
             () = store.down(), if pause == CHECK_EVERY => {}
         }

@@ -10,16 +10,15 @@ use meson_core::ids::RunId;
 use meson_core::units::Timestamp;
 use meson_engine::{Layout, ShardKey, StoredState};
 use meson_protocol::backup::Manifest;
-use tokio::net::TcpStream;
 
 use crate::claim::Claim;
 use crate::config::{Config, ConfigError};
+use crate::nodes::is_listening;
 use crate::notes::Notes;
 use crate::system;
 
 /// The clocks of the store and of the machine that took a backup may differ by this much.
 const CLOCKS_APART: Duration = Duration::from_secs(24 * 3_600);
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// Moves the stores from the nodes of a backup to those of `config`. `replicas` has all shards. Returns the notes for this node.
 pub(crate) async fn after_restore(
@@ -154,15 +153,10 @@ async fn take_over(
 
 /// Returns a node in the marker that accepts connections.
 async fn running(marker: &Marker) -> Option<(u64, &str)> {
-    let tries = marker.nodes.iter().map(|(node, text)| async move {
-        let url = reqwest::Url::parse(text).ok()?;
-        let address = format!("{}:{}", url.host_str()?, url.port_or_known_default()?);
-        tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(address))
-            .await
-            .ok()?
-            .ok()?;
-        Some((*node, text.as_str()))
-    });
+    let tries = marker
+        .nodes
+        .iter()
+        .map(|(node, url)| async move { is_listening(url).await.then_some((*node, url.as_str())) });
     join_all(tries).await.into_iter().flatten().next()
 }
 

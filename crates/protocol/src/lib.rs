@@ -13,6 +13,7 @@
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
 //!   [`origin`]: rejects requests of foreign web pages.
 //! * [`backup`]: the folder of a backup. [`notification`]: messages to people and other programs.
+//! * [`machine_file`]: what a machine needs to become a coordinator.
 //! * [`survival`]: what stops without each part of a cluster. [`moments`]: aimed faults of `mesonctl chaos`.
 //!
 //! `task` uses `token` and `wire`, `api` and `secret` use `token`, and `folder` uses `files`.
@@ -27,6 +28,7 @@ pub mod folder;
 pub mod gpus;
 pub mod heartbeat;
 pub mod logs;
+pub mod machine_file;
 pub mod moments;
 pub mod notification;
 pub mod origin;

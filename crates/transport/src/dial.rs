@@ -5,7 +5,6 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
 use meson_backoff::Backoff;
 use meson_certs::{PeerId, dns_name};
@@ -20,8 +19,9 @@ use crate::wire::{self, ConnectionKind, close};
 
 /// How many attempts may run at the same time; see [`connect_once`].
 const MAX_ATTEMPTS: usize = 2;
-/// The time in which only the name of a peer is tried; see [`attempt`].
+/// The time before a further address of a peer is tried; see [`attempt`].
 const HEAD_START: Duration = Duration::from_millis(500);
+const NO_ANSWER: &str = "no answer within";
 
 /// Starts to connect to a node, or changes its address.
 pub(crate) fn add_peer(shared: &Arc<Shared>, state: &mut State, id: PeerId, address: String) {
@@ -140,7 +140,8 @@ async fn connect_once(
     }
 }
 
-/// Dials a peer. If its name gets no answer, also dials the address from which the peer has connected.
+/// Dials a peer. If it does not answer, also dials its alternative address. If its address is a name, also dials the address from
+/// which it has connected.
 ///
 /// A replaced Pod has a new address, but DNS returns the old one until its cache expires.
 async fn attempt(
@@ -148,22 +149,45 @@ async fn attempt(
     peer: &Peer,
     kind: ConnectionKind,
 ) -> Result<OpenConnection, String> {
-    let host = shared.address_of(peer);
-    let configured = dial(shared, peer, kind, &host);
-    let has_name = host.parse::<SocketAddr>().is_err() && !shared.routes.contains_key(&peer.id);
+    let (host, is_routed) = (
+        shared.address_of(peer),
+        shared.routes.contains_key(&peer.id),
+    );
     let inbound = shared.state().incoming(peer.id).pop();
-    let Some(source) = inbound.filter(|_| has_name).map(|it| it.remote_address()) else {
-        return configured.await;
-    };
-    let source = SocketAddr::new(source.ip().to_canonical(), source.port()).to_string();
-    let observed = async {
-        sleep(HEAD_START).await;
-        dial(shared, peer, kind, &source).await
-    };
-    match select(Box::pin(configured), Box::pin(observed)).await {
-        Either::Left((Ok(open), _)) | Either::Right((Ok(open), _)) => Ok(open),
-        Either::Left((Err(reason), observed)) => observed.await.or(Err(reason)),
-        Either::Right((Err(_), configured)) => configured.await,
+    let source = inbound.map(|it| it.remote_address());
+    let source = source.map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()).to_string());
+    let has_name = host.parse::<SocketAddr>().is_err();
+    let others = [
+        shared.alternatives.get(&peer.id),
+        source.as_ref().filter(|_| has_name),
+    ];
+    let others = others.into_iter().flatten();
+    let others = others.filter(|it| !is_routed && **it != host);
+    let mut dials = FuturesUnordered::new();
+    for (turn, address) in (0..).zip(std::iter::once(&host).chain(others)) {
+        dials.push(async move {
+            if turn > 0 {
+                sleep(turn * HEAD_START).await;
+            }
+            (turn, dial(shared, peer, kind, address).await)
+        });
+    }
+    let mut reason = String::new();
+    while let Some((turn, dialed)) = dials.next().await {
+        match dialed {
+            Ok(open) => return Ok(open),
+            Err(error) if turn == 0 => reason = error,
+            Err(_) => {}
+        }
+    }
+    match source
+        .as_ref()
+        .filter(|_| reason.contains(NO_ANSWER) && !is_routed)
+    {
+        Some(source) => Err(format!(
+            "{reason}, although it has connected from {source}; open its UDP port, or correct its address"
+        )),
+        None => Err(reason),
     }
 }
 
@@ -204,6 +228,7 @@ async fn dial(
             .await?;
         Ok(OpenConnection {
             connection,
+            host: host.into(),
             incarnation: handshake.incarnation,
             version: handshake.version,
             since: Instant::now(),
@@ -212,7 +237,7 @@ async fn dial(
     match timeout(shared.timing.connect, connecting).await {
         Ok(result) => result.map_err(|reason| format!("at {host}: {reason}")),
         Err(_) => Err(format!(
-            "at {host}: no answer within {:?}",
+            "at {host}: {NO_ANSWER} {:?}",
             shared.timing.connect
         )),
     }

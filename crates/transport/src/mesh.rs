@@ -89,6 +89,7 @@ impl Mesh {
             crashed: CancellationToken::new(),
             client: RwLock::new(client),
             routes: options.routes,
+            alternatives: options.alternatives,
             wall_clock: options.wall_clock,
             state: Mutex::new(State::new(random, options.is_open)),
         });
@@ -186,6 +187,12 @@ impl Mesh {
     #[must_use]
     pub fn process(&self, of: PeerId) -> Option<u64> {
         self.shared.peer(of)?.process()
+    }
+
+    /// Returns the address at which a member has answered. `None`: not connected.
+    #[must_use]
+    pub fn reached_at(&self, member: PeerId) -> Option<String> {
+        self.shared.peer(member)?.reached_at()
     }
 
     /// Returns the time of a packet to a member and back, as the transport estimates it now. `None`: not connected.

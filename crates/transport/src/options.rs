@@ -28,6 +28,8 @@ pub struct MeshOptions {
     pub members: Members,
     /// Addresses that replace those in `members`, for example for a proxy or address translation.
     pub routes: BTreeMap<PeerId, String>,
+    /// Addresses that are tried if those in `members` do not answer, because a node may have moved.
+    pub alternatives: Members,
     /// Whether every node of the cluster may connect, until [`Mesh::close_membership`](crate::Mesh::close_membership). A
     /// node that joins does not know the members yet.
     pub is_open: bool,
@@ -57,6 +59,7 @@ impl MeshOptions {
             listen,
             members,
             routes: BTreeMap::new(),
+            alternatives: Members::new(),
             is_open: false,
             limits: MeshLimits::default(),
             timing: MeshTiming::default(),

@@ -1,7 +1,7 @@
 //! Another member of the cluster, with the connections that this node opens to it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use meson_certs::PeerId;
@@ -17,6 +17,8 @@ use crate::wire::{ConnectionKind, close};
 #[derive(Clone, Debug)]
 pub(crate) struct OpenConnection {
     pub(crate) connection: Connection,
+    /// The address that was dialed.
+    pub(crate) host: Arc<str>,
     /// The peer's process that accepted the connection.
     pub(crate) incarnation: u64,
     pub(crate) version: u16,
@@ -171,6 +173,11 @@ impl Peer {
     /// Returns the number of the peer's process, if the main connection is open.
     pub(crate) fn process(&self) -> Option<u64> {
         Some(self.main.open()?.incarnation)
+    }
+
+    /// Returns the address of the main connection, if it is open.
+    pub(crate) fn reached_at(&self) -> Option<String> {
+        Some(self.main.open()?.host.to_string())
     }
 
     /// Returns the measured round trip of the main connection, if it is open.

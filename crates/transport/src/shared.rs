@@ -51,6 +51,8 @@ pub(crate) struct Shared {
     pub(crate) client: RwLock<ClientConfig>,
     /// Addresses that replace those in the members list.
     pub(crate) routes: BTreeMap<PeerId, String>,
+    /// See [`MeshOptions::alternatives`](crate::MeshOptions::alternatives).
+    pub(crate) alternatives: Members,
     pub(crate) wall_clock: Arc<dyn TimeProvider>,
     pub(crate) state: Mutex<State>,
 }

@@ -11,7 +11,7 @@
 //! * [`session`]: checks the tokens of long requests again.
 //! * [`audit`]: log of all changes.
 //!
-//! Imports: `error`, `limits` and `options`.
+//! Imports: `error`, `forward`, `limits` and `options`.
 
 mod attempts;
 pub(crate) mod audit;
@@ -48,6 +48,7 @@ use self::audit::{AuditLog, Created};
 pub(crate) use self::place::Place;
 pub(crate) use self::privacy::{Reads, Sight};
 use crate::error::{ApiError, Refusal};
+use crate::forward::{self, Forwarder};
 use crate::limits::Bodies;
 use crate::options::{AccessOptions, ApiOptions};
 
@@ -62,6 +63,9 @@ pub(crate) const WORKER_ROUTE: &str = "/v1/tasks/{task}/worker";
 
 /// Uploads of logs and workers outlive their attempt, and need the addresses too.
 pub(crate) const URLS_ROUTE: &str = "/v1/tasks/{task}/coordinators";
+
+/// The same holds for the certificate authorities.
+pub(crate) const AUTHORITY_ROUTE: &str = "/v1/tasks/{task}/authority";
 
 /// The permission that a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,6 +95,7 @@ pub(crate) enum Caller {
 pub(crate) struct Access {
     lookups: Semaphore,
     attempts: Attempts,
+    forwarder: Forwarder,
     pub(crate) audit: Option<AuditLog>,
     pub(crate) bodies: Bodies,
 }
@@ -106,6 +111,7 @@ impl Access {
         Ok(Self {
             lookups: Semaphore::new(MAX_LOOKUPS),
             attempts: Attempts::default(),
+            forwarder: Forwarder::default(),
             audit: options.audit.as_ref().map(open).transpose()?,
             bodies: Bodies::default(),
         })
@@ -159,7 +165,7 @@ impl Access {
                 .extensions_mut()
                 .insert(Place::of_attempt(options, place)?);
             let purpose = match request.match_pattern().as_deref() {
-                Some(URLS_ROUTE) => return Ok(Caller::Task(None)),
+                Some(URLS_ROUTE | AUTHORITY_ROUTE) => return Ok(Caller::Task(None)),
                 Some(WORKER_ROUTE) => attempts::Purpose::Worker,
                 _ if request.match_info().get("stream").is_some() => attempts::Purpose::Log,
                 _ => attempts::Purpose::Any,
@@ -207,6 +213,16 @@ pub(crate) async fn authorize(
     let caller = access
         .identify(permission, &options, request.request())
         .await?;
+    if let Some(target) = forward::target(&options.engine, request.request())
+        && caller.check(permission).is_ok()
+    {
+        let (request, payload) = request.into_parts();
+        let passed = access
+            .forwarder
+            .pass(&options.engine, target, &request, payload);
+        let response = Box::pin(passed).await?;
+        return Ok(ServiceResponse::new(request, response));
+    }
     let is_audited = !matches!(permission, Permission::Task | Permission::Public);
     let changes = !request.method().is_safe() && is_audited;
     let pending = access.audit.as_ref().filter(|_| changes);

@@ -57,19 +57,16 @@ impl Place {
         }
     }
 
-    /// Refuses data for a store without its content. The return of its mount would hide that data.
+    /// Refuses data for a place that is not the cluster's store. A signed request would not pass its gate.
     fn check_mounted(&self) -> Result<(), Refusal> {
-        if !self.store.is_emptied() {
+        let Some(problem) = self.store.refusal() else {
             return Ok(());
-        }
+        };
         Err(Refusal::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "store_unavailable",
-            format!(
-                "cannot write to [{}]: it has lost its file cluster.json",
-                self.store.section()
-            ),
-            "mount or restore the store",
+            format!("cannot write to [{}]: {problem}", self.store.section()),
+            "use another coordinator",
         ))
     }
 

@@ -30,6 +30,7 @@ use crate::areas::Located;
 use crate::config::StoreConfig;
 use crate::digest::Digest;
 use crate::error::Error;
+use crate::gate::{Gate, Sight};
 use crate::logs::LogStore;
 use crate::store::BlobStore;
 
@@ -44,7 +45,7 @@ pub struct Store {
     pub region: String,
     pub blobs: BlobStore,
     is_up: watch::Sender<bool>,
-    is_emptied: Arc<AtomicBool>,
+    sight: watch::Sender<Sight>,
     is_closed: Arc<AtomicBool>,
 }
 
@@ -73,7 +74,7 @@ impl Store {
             region: region.to_owned(),
             blobs,
             is_up: watch::Sender::new(true),
-            is_emptied: Arc::default(),
+            sight: watch::Sender::default(),
             is_closed: Arc::default(),
         }
     }
@@ -111,19 +112,38 @@ impl Store {
 
     /// Records the result of a periodic check. Only this ends an outage.
     pub fn set_up(&self, is_up: bool) {
-        self.is_up.send_replace(is_up && !self.is_emptied());
+        self.is_up.send_replace(is_up && self.refusal().is_none());
     }
 
     #[must_use]
-    pub fn is_emptied(&self) -> bool {
-        self.is_emptied.load(Ordering::Relaxed)
+    pub fn sight(&self) -> Sight {
+        self.sight.borrow().clone()
     }
 
-    /// Records whether its content has vanished, as with a lost mount. It then counts as down, and gets no new data.
-    pub fn set_emptied(&self, is_emptied: bool) {
-        self.is_emptied.store(is_emptied, Ordering::Relaxed);
-        if is_emptied {
+    pub fn set_sight(&self, sight: Sight) {
+        self.sight.send_replace(sight);
+    }
+
+    #[must_use]
+    pub fn gate(&self) -> watch::Receiver<Gate> {
+        self.blobs.backend.gate().subscribe()
+    }
+
+    /// Sets which requests pass. Behind a closed gate, the store counts as down.
+    pub fn set_gate(&self, gate: Gate) {
+        let replace = |known: &mut Gate| std::mem::replace(known, gate.clone()) != gate;
+        self.blobs.backend.gate().send_if_modified(replace);
+        if self.refusal().is_some() {
             self.set_up(false);
+        }
+    }
+
+    /// Returns why the gate is closed, with a remedy.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        match &*self.blobs.backend.gate().borrow() {
+            Gate::Closed(problem) => Some(problem.clone()),
+            _ => None,
         }
     }
 

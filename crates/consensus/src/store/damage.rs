@@ -15,6 +15,7 @@ use super::{KEYSPACES, StoreError, dir, journal, lock, seal, tables};
 use crate::{
     blocking::paced,
     errors::{DAMAGE_RUNBOOK, FileError, OpenError, is_lost_data},
+    options::Options,
 };
 
 type Reaction = Box<dyn Fn(&str) + Send + Sync>;
@@ -185,13 +186,18 @@ fn check_journal(database: &Path) -> Result<(), FileError> {
 /// Reads the journal and all tables of a data directory, and changes nothing. The node may be running. Blocks the thread.
 ///
 /// # Errors
-/// The directory is damaged, marked as unfit, or unreadable.
-pub fn check_directory(root: &Path) -> Result<(), OpenError> {
+/// The directory is damaged, marked as unfit, or unreadable. Or it belongs to another node than the `options`.
+pub fn check_directory(root: &Path, options: &Options) -> Result<(), OpenError> {
     if dir::is_new(root) {
         return Ok(());
     }
     let node = dir::node_folder(root);
     dir::check_parts(root, &node)?;
+    match dir::check(root, &node, options) {
+        // A start adds the shards of new groups first.
+        Ok(_) | Err(OpenError::OtherShards { .. }) => {}
+        Err(error) => return Err(error),
+    }
     let database = node.join(dir::DATABASE);
     let check = || {
         if tables::keyspaces(&database)?.len() <= KEYSPACES.len() {
@@ -211,15 +217,17 @@ mod tests {
     use super::*;
     use crate::{
         ids::{ClusterId, NodeId, ShardId},
-        options::Options,
         store::{Store, keys},
     };
 
     const SHARD: ShardId = ShardId::new(0);
 
     fn open(root: &Path) -> Result<Arc<Store>, OpenError> {
-        let options = Options::single(ClusterId::new("test"), NodeId::new(1), 1);
-        Store::open(root, &options).map(Arc::new)
+        Store::open(root, &options(1)).map(Arc::new)
+    }
+
+    fn options(node: u64) -> Options {
+        Options::single(ClusterId::new("test"), NodeId::new(node), 1)
     }
 
     /// Returns a store with one table of state, and the file of that table.
@@ -261,12 +269,20 @@ mod tests {
             view.write_backup(|_| true, &mut io::sink()).unwrap_err(),
             &table,
         );
-        assert_names(check_directory(root.path()).unwrap_err(), &table);
+        assert_names(
+            check_directory(root.path(), &options(1)).unwrap_err(),
+            &table,
+        );
 
         flip(&table, 40);
         store.damage.scrub(true).await.unwrap();
         assert_eq!(store.damage.found(), None);
-        check_directory(root.path()).unwrap();
+        check_directory(root.path(), &options(1)).unwrap();
+        let other = check_directory(root.path(), &options(2));
+        assert!(
+            matches!(other, Err(OpenError::OtherNode { .. })),
+            "{other:?}"
+        );
 
         // The block cache hides this damage from reads.
         view.get(b"key").unwrap();

@@ -48,6 +48,24 @@ enum NextStep {
     Wait,
 }
 
+/// How a node without data would start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Forecast {
+    /// It gets the data of a running cluster, as a new member or in a repair.
+    Copies,
+    /// It begins a new cluster.
+    Founds,
+    /// It has this reason.
+    Waits(String),
+}
+
+struct Answers {
+    /// The members that were asked.
+    others: BTreeSet<NodeId>,
+    answers: Vec<(NodeId, History)>,
+    errors: Vec<String>,
+}
+
 /// `founders`: number of first members, including this node. `None`: the node joins an existing cluster.
 fn next_step(answers: &[(NodeId, History)], founders: Option<usize>) -> NextStep {
     if let Some((member, _)) = answers.iter().find(|(_, age)| *age == History::Exists) {
@@ -154,6 +172,51 @@ impl Newcomer<'_> {
         }
     }
 
+    fn founders(&self) -> Option<usize> {
+        (!self.joins).then_some(self.members.len())
+    }
+
+    /// Asks each other member once.
+    async fn survey(&self) -> Answers {
+        // The member that adds this node may be younger than its configuration.
+        let linked = self.peers.links().into_iter().filter(|_| self.joins);
+        let others = linked
+            .map(|link| link.node)
+            .chain(self.members.keys().copied());
+        let others: BTreeSet<NodeId> = others.filter(|id| *id != self.node).collect();
+        let requests = others.iter().map(|other| async {
+            let answer = self.peers.history(*other, ANSWER_TIMEOUT).await;
+            (*other, answer)
+        });
+        let (mut answers, mut errors) = (Vec::new(), Vec::new());
+        for (other, answer) in futures::future::join_all(requests).await {
+            match answer {
+                Ok(bytes) => answers.push((other, History::decode(&bytes))),
+                Err(NetworkError::Unreachable { reason, .. }) => {
+                    errors.push(format!("cannot reach node {other}: {reason}"));
+                }
+                Err(NetworkError::Interrupted { reason, .. }) => errors.push(reason),
+            }
+        }
+        Answers {
+            others,
+            answers,
+            errors,
+        }
+    }
+
+    /// Returns what [`Self::decide`] would do now without data, and changes nothing.
+    pub async fn forecast(&self) -> Forecast {
+        let Answers {
+            answers, errors, ..
+        } = self.survey().await;
+        match next_step(&answers, self.founders()) {
+            NextStep::Register(_) => Forecast::Copies,
+            NextStep::StartCluster => Forecast::Founds,
+            NextStep::Wait => Forecast::Waits(waiting_reason(self.node, self.joins, &errors)),
+        }
+    }
+
     /// Asks the other members until it is clear how the node starts.
     async fn ask(
         &self,
@@ -161,31 +224,15 @@ impl Newcomer<'_> {
         report: impl Fn(String),
     ) -> Result<StartMode, BootstrapError> {
         let node = self.node;
-        let founders = (!self.joins).then_some(self.members.len());
         let mut round = 0;
         loop {
             round += 1;
-            // The member that adds this node may be younger than its configuration.
-            let linked = self.peers.links().into_iter().filter(|_| self.joins);
-            let others = linked
-                .map(|link| link.node)
-                .chain(self.members.keys().copied());
-            let others: BTreeSet<NodeId> = others.filter(|id| *id != node).collect();
-            let requests = others.iter().map(|other| async {
-                let answer = self.peers.history(*other, ANSWER_TIMEOUT).await;
-                (*other, answer)
-            });
-            let (mut answers, mut errors) = (Vec::new(), Vec::new());
-            for (other, answer) in futures::future::join_all(requests).await {
-                match answer {
-                    Ok(bytes) => answers.push((other, History::decode(&bytes))),
-                    Err(NetworkError::Unreachable { reason, .. }) => {
-                        errors.push(format!("cannot reach node {other}: {reason}"));
-                    }
-                    Err(NetworkError::Interrupted { reason, .. }) => errors.push(reason),
-                }
-            }
-            let reason = match next_step(&answers, founders) {
+            let Answers {
+                others,
+                answers,
+                errors,
+            } = self.survey().await;
+            let reason = match next_step(&answers, self.founders()) {
                 NextStep::StartCluster => {
                     tracing::info!(nodes = self.members.len(), "starting a new cluster");
                     return Ok(StartMode::Bootstrap);

@@ -20,9 +20,12 @@
 //! * [`danger`]: finds the replicas that do not count now, and the shards that need a node.
 //! * [`recovery`]: decides how shards continue after the loss of their majority.
 //! * [`stores`]: selects the store for the data of a region. [`places`]: the open pools and stores.
+//! * [`identity`]: decides whether a store is that of the cluster; [`stand_in`]: which node serves for one that lacks it.
+//! * [`settings`]: compares the settings of the members. [`addresses`]: notices nodes that have moved.
 //! * [`copies`]: the files that lack a second copy.
 //! * [`collector`]: metrics of the log, the disk and the network.
 
+mod addresses;
 pub mod bootstrap;
 pub(crate) mod checks;
 mod collector;
@@ -30,15 +33,18 @@ pub(crate) mod copies;
 mod danger;
 pub mod files;
 mod history;
+pub mod identity;
 mod leaders;
 pub(crate) mod monitor;
 mod peer_table;
 mod placement;
 mod places;
 pub(crate) mod recovery;
+pub mod settings;
 pub(crate) mod shape;
 mod space;
 pub(crate) mod stall;
+mod stand_in;
 pub mod standby;
 mod stores;
 pub(crate) mod time;
@@ -92,6 +98,8 @@ struct Inner {
     random: Mutex<StdRng>,
     closing: watch::Sender<bool>,
     copies: copies::CopyReports,
+    /// `None`: this node's replica may be outdated.
+    settings: watch::Sender<Option<settings::Records>>,
 }
 
 impl Cluster {
@@ -159,6 +167,7 @@ impl Cluster {
                 leaders,
                 closing: watch::Sender::new(false),
                 copies: Mutex::default(),
+                settings: watch::Sender::new(None),
             }),
         };
         cluster.mark_stores(&cluster.topology());
@@ -320,6 +329,8 @@ impl Cluster {
             topology: self.topology().revision,
             stores: self.regions_with_store(),
             places: Some(Box::new(self.configured().places)),
+            sights: Some(self.own_sights()),
+            moved_to: self.own_move().map(Box::new),
             shards: u16::try_from(self.consensus().shards().len()).unwrap_or(u16::MAX),
             version: machine::RELEASE.to_owned(),
             knows: self.options().newest_version,

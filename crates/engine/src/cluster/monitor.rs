@@ -75,11 +75,6 @@ async fn follow_peers(cluster: Cluster) {
     }
 }
 
-/// Returns this node and all other nodes that reply now.
-pub(crate) async fn reachable_nodes(cluster: &Cluster) -> BTreeSet<NodeId> {
-    reachable_among(cluster, other_nodes(cluster)).await
-}
-
 /// Returns this node, and those of the `nodes` that reply now.
 pub(crate) async fn reachable_among(cluster: &Cluster, mut nodes: Vec<NodeId>) -> BTreeSet<NodeId> {
     let own = cluster.consensus().node_id();
@@ -170,14 +165,14 @@ async fn balance(cluster: &Cluster, drains: bool) {
 }
 
 async fn balance_shard(cluster: &Cluster, shard: &Shard, drains: bool) {
-    let yields = cluster.is_stalled_among(&shard.status().voters);
+    let (own, all) = (cluster.consensus().node_id(), shard.status().voters);
+    let yields = cluster.is_stalled_among(&all) || cluster.stand_in_for(own, &all).is_some();
     // The election would wait for slow disks too, and a snapshot on its way would begin again.
     if (cluster.peer_table().is_stalled() || shard.fills_replica()) && !yields && !drains {
         return;
     }
     let mut voters = voters(cluster, shard, drains, yields);
     let drains = drains || yields;
-    let own = cluster.consensus().node_id();
     let home = cluster.home_of(shard.id());
     let (number, home) = (shard.id().get(), home.as_deref());
     let planned = cluster.topology().leaders.get(&number).copied();
@@ -207,7 +202,7 @@ async fn balance_shard(cluster: &Cluster, shard: &Shard, drains: bool) {
 
 fn voters(cluster: &Cluster, shard: &Shard, drains: bool, yields: bool) -> Vec<Voter> {
     let own = cluster.consensus().node_id();
-    let members = shard.members();
+    let (members, all) = (shard.members(), shard.status().voters);
     let can_lead = |voter: NodeId| {
         if voter == own {
             return !drains && !yields;
@@ -219,11 +214,12 @@ fn voters(cluster: &Cluster, shard: &Shard, drains: bool, yields: bool) -> Vec<V
                 DiskState::Slow => drains,
                 DiskState::Stalled => false,
             };
-            is_fit && !peer.state.draining
+            // The leader of a shard needs the stores, for example to reuse results.
+            is_fit && !peer.state.draining && cluster.stand_in_for(voter, &all).is_none()
         })
     };
-    let voters = shard.status().voters.into_iter();
-    voters
+    all.iter()
+        .copied()
         .map(|voter| Voter {
             node: voter,
             region: members

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use meson_artifacts::Sight;
 use meson_consensus::{DiskSpace, NodeId, Shard, ShardId};
 use meson_core::units::{self, Timestamp};
 use meson_core::version::ClusterVersion;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use super::copies::MissingCopies;
 use super::history::{History, Outage, RUNBOOK};
 use super::stall::DiskState;
+use crate::foundation::options::Addresses;
 
 /// A coordinator that did not report its state for this time counts as down. The length of a read lease depends on it.
 const EXPIRES_AFTER: Duration = Duration::from_secs(3);
@@ -66,6 +68,12 @@ pub(crate) struct NodeState {
     /// The pools and stores in its configuration. `None`: it has release 0.4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) places: Option<Box<ShapePlaces>>,
+    /// What it finds at the addresses of its stores, by their sections. `None`: it has release 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sights: Option<BTreeMap<String, Sight>>,
+    /// The addresses in its configuration, if the cluster has another `addr` for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) moved_to: Option<Box<Addresses>>,
 }
 
 /// The term and the voters of a shard.

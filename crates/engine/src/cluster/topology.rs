@@ -168,6 +168,9 @@ impl Cluster {
         let topology = self.topology();
         let mut problems = Vec::from_iter(self.lacking_replicas().into_iter().map(|it| it.0));
         problems.extend(self.store_problems());
+        problems.extend(self.peers_without_store());
+        problems.extend(self.setting_problems());
+        problems.extend(self.address_problems());
         if !self.options().is_drill {
             problems.extend(topology.missing_in(&self.configured()));
         }

@@ -36,6 +36,11 @@ pub trait Coordinators: Send + Sync + 'static {
 
     /// Returns the network traffic with each coordinator since this process started.
     fn traffic(&self) -> Vec<PeerTraffic>;
+
+    /// Returns the address at which a coordinator has answered. `None`: it is not connected, or the network has no addresses.
+    fn reached_at(&self, _: NodeId) -> Option<String> {
+        None
+    }
 }
 
 /// The connection to another coordinator.

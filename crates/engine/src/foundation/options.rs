@@ -14,8 +14,10 @@ use meson_core::run::backlog::BacklogLimits;
 use meson_core::run::view::Prices;
 use meson_core::units;
 use meson_core::version::ClusterVersion;
+use meson_protocol::api::SharedSettings;
 use meson_protocol::token::ClusterSecret;
 use opentelemetry_proto::tonic::trace::v1::Span;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
 use super::coordinators::{Coordinators, NoPeers};
@@ -54,8 +56,14 @@ pub struct EngineOptions {
     pub shells: Option<PathBuf>,
     /// The cluster is a copy for a drill: schedules and triggers start no runs.
     pub is_drill: bool,
-    /// How long data is kept.
+    /// How long this node would keep data. The longest time of any member counts.
     pub retention: Retention,
+    /// The settings that all members should have in common.
+    pub settings: SharedSettings,
+    /// By section, the URLs at which this node has seen the marker of its cluster. `None`: the stores are not identified.
+    pub marked_stores: Option<BTreeMap<String, String>>,
+    /// The addresses of this node in its configuration. `None`: it has none.
+    pub addresses: Option<Addresses>,
     /// By pool.
     pub prices: BTreeMap<String, Prices>,
     /// The topology with which this node starts. `None`: all shards form one group.
@@ -85,6 +93,14 @@ pub struct EngineOptions {
     pub limits: EngineLimits,
 
     pub timing: EngineTiming,
+}
+
+/// Where a coordinator listens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Addresses {
+    /// For other coordinators.
+    pub addr: String,
+    pub http: String,
 }
 
 /// The warning of a cluster with [`EngineOptions::is_drill`].
@@ -267,6 +283,9 @@ impl EngineOptions {
             shells: None,
             is_drill: false,
             retention: Retention::default(),
+            settings: SharedSettings::new(),
+            marked_stores: None,
+            addresses: None,
             topology: None,
             configured_groups: None,
             peers: Arc::new(NoPeers),

@@ -1,5 +1,6 @@
 //! Background jobs. Each works for the shards that this coordinator leads, or for its actors.
 
+pub(crate) mod agreement;
 pub(crate) mod artifacts;
 pub(crate) mod automation;
 pub(crate) mod copies;

@@ -57,7 +57,7 @@ impl Engine {
             return Err(EngineError::BadInput {
                 action: AddVoter::ACTION,
                 reason: format!("node {node} is already a member, at {}", known.addr),
-                remedy: "give the new node a number that was never used".to_owned(),
+                remedy: "give a new node a number that was never used; to move this one, use `mesonctl cluster apply`".to_owned(),
             });
         }
         if topology.removed.contains(&node) {

@@ -23,11 +23,13 @@
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
 //!   the replicas of this node; [`backup`]: copies of shards; [`health`]: whether this node is
 //!   ready.
+//! * [`agreement`]: the settings and stores of the members.
 //! * [`answer`]: serves requests of other coordinators. [`new_shards`]: opens the shards of new groups.
 //!
 //! A read needs two places: a method of [`Engine`], and the implementation of its
 //! [`ShardCall`](crate::routing::ShardCall), which is usually in the same file.
 
+mod agreement;
 mod aliases;
 mod answer;
 mod backup;
@@ -137,6 +139,7 @@ impl Engine {
         supervisors.extend(start_remote_brokers(&jobs, &node));
         let (name, cluster) = ("monitor the cluster", node.cluster().clone());
         jobs.start(name, AtLimit::FailNode, cluster, monitor::run);
+        crate::jobs::agreement::start(&jobs, &node);
         crate::jobs::reshape::start(&jobs, &node);
         crate::jobs::copies::start(&jobs, &node);
         retention::start(&jobs, &node);

@@ -1,12 +1,13 @@
 //! Requests to the coordinators. Each coordinator can answer them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use meson_artifacts::Digest;
 use meson_http::silence::Silences;
-use meson_protocol::api::ErrorBody;
+use meson_protocol::api::{AUTHORITY_HEADER, ErrorBody};
 use meson_protocol::task::TaskPayload;
 use meson_protocol::token::Secret;
 use reqwest::redirect::Policy;
@@ -25,6 +26,8 @@ pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// The pause between two requests for the URLs of the coordinators.
 const FOLLOW_EVERY: Duration = Duration::from_secs(10);
+
+const MAX_AUTHORITY_BYTES: usize = 1 << 20;
 
 /// Certificate authorities in PEM, and the client that trusts them.
 type Cached = Mutex<Option<(String, Client)>>;
@@ -68,19 +71,26 @@ impl Clients {
         {
             return Ok(client.clone());
         }
-        let failed = |error: &reqwest::Error| {
-            let cause = root_cause(error);
-            format!("cannot use the certificate of an authority: {cause}")
-        };
-        let certificates =
-            Certificate::from_pem_bundle(authority.as_bytes()).map_err(|error| failed(&error))?;
-        let client = builder()
-            .tls_certs_only(certificates)
-            .build()
-            .map_err(|error| failed(&error))?;
+        let client = client_trusting(authority)?;
         *cached = Some((authority.to_owned(), client.clone()));
         Ok(client)
     }
+}
+
+fn client_trusting(authority: &str) -> Result<Client, String> {
+    let failed = |error: reqwest::Error| {
+        let cause = root_cause(&error);
+        format!("cannot use the certificate of an authority: {cause}")
+    };
+    let certificates = Certificate::from_pem_bundle(authority.as_bytes()).map_err(failed)?;
+    builder()
+        .tls_certs_only(certificates)
+        .build()
+        .map_err(failed)
+}
+
+fn digest(authority: &str) -> String {
+    Digest::of(authority.as_bytes()).to_hex()
 }
 
 fn builder() -> ClientBuilder {
@@ -104,7 +114,8 @@ pub struct Coordinators(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    client: Client,
+    /// The digest of the certificate authorities, and the client that trusts them.
+    client: Mutex<(String, Client)>,
     /// For signed requests to the artifact store.
     store: Client,
     /// The number of failed requests to the store in a row, and of the detours after them.
@@ -132,7 +143,10 @@ impl Coordinators {
             client.map_err(TaskFailure::infrastructure)
         };
         let shared = Arc::new(Shared {
-            client: trusting(&clients.cluster, &payload.authority)?,
+            client: Mutex::new((
+                digest(payload.authority.as_deref().unwrap_or_default()),
+                trusting(&clients.cluster, &payload.authority)?,
+            )),
             store: trusting(&clients.store, &payload.store_authority)?,
             store_failures: AtomicUsize::new(0),
             // The pieces use a part of the step's memory, which is free before and after its process.
@@ -152,6 +166,26 @@ impl Coordinators {
 
     fn urls(&self) -> Arc<[String]> {
         Arc::clone(&self.0.urls.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn client(&self) -> MutexGuard<'_, (String, Client)> {
+        self.0.client.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Trusts the authorities that the coordinators have now, if their digest is `announced`.
+    async fn follow_authority(&self, announced: &str) -> Result<(), String> {
+        let path = format!("/v1/tasks/{}/authority", self.task());
+        let request = |client: &Client, url: &str| client.get(format!("{url}{path}"));
+        let pem = body(
+            self.request(REQUEST_TIMEOUT, request).await?,
+            MAX_AUTHORITY_BYTES,
+        )
+        .await?;
+        let pem = String::from_utf8_lossy(&pem);
+        if digest(&pem) == announced {
+            *self.client() = (announced.to_owned(), client_trusting(&pem)?);
+        }
+        Ok(())
     }
 
     /// Returns the number of coordinators.
@@ -208,14 +242,14 @@ impl Coordinators {
         request: impl Fn(&Client, &str) -> RequestBuilder,
     ) -> Result<Response, String> {
         let shared = &*self.0;
-        let urls = self.urls();
+        let (urls, client) = (self.urls(), self.client().1.clone());
         let current = shared.current.load(Ordering::Relaxed);
         let mut failure = "the task has no coordinators".to_owned();
         // A coordinator that responds knows the cause, such as a lost store. One that is down must not hide it.
         let mut explanation = None;
         for index in shared.silences.order(&urls, current) {
             let url = &urls[index];
-            let request = request(&shared.client, url)
+            let request = request(&client, url)
                 .bearer_auth(shared.token.expose())
                 .header("X-Meson-Task", &shared.task);
             let watch = shared.silences.watch(&urls, index).within(limit);
@@ -286,7 +320,7 @@ fn base_urls(urls: &[String]) -> Arc<[String]> {
     urls.collect()
 }
 
-/// Updates the URLs while they are in use. A long attempt can outlive all coordinators that it has started with.
+/// Updates the URLs and the authorities while they are in use. A long attempt can outlive those that it has started with.
 async fn follow_members(shared: Weak<Shared>) {
     loop {
         tokio::time::sleep(FOLLOW_EVERY).await;
@@ -297,7 +331,14 @@ async fn follow_members(shared: Weak<Shared>) {
         let request = |client: &Client, url: &str| client.get(format!("{url}{path}"));
         let response = coordinators.request(REQUEST_TIMEOUT, request).await;
         let Ok(response) = response else { continue };
+        let announced = response.headers().get(AUTHORITY_HEADER).cloned();
         let list = body(response, 64 << 10).await.unwrap_or_default();
+        if let Some(announced) = announced.as_ref().and_then(|it| it.to_str().ok())
+            && announced != coordinators.client().0
+            && let Err(failure) = coordinators.follow_authority(announced).await
+        {
+            tracing::debug!(failure, "cannot read the new certificate authorities");
+        }
         let urls: Vec<String> = serde_json::from_slice(&list).unwrap_or_default();
         if !urls.is_empty() {
             let (known, urls) = (coordinators.0.urls.lock(), base_urls(&urls));
@@ -389,7 +430,7 @@ mod tests {
         );
         let client = Clients::new().unwrap().system;
         let coordinators = Coordinators(Arc::new(Shared {
-            client: client.clone(),
+            client: Mutex::new((String::new(), client.clone())),
             store: client,
             store_failures: AtomicUsize::new(0),
             parallel: 1,

@@ -198,6 +198,10 @@ impl Coordinators for Link {
             .collect()
     }
 
+    fn reached_at(&self, node: NodeId) -> Option<String> {
+        self.mesh.reached_at(peer(node))
+    }
+
     fn traffic(&self) -> Vec<PeerTraffic> {
         let peers = self.mesh.peers();
         peers

@@ -26,7 +26,7 @@ use anyhow::Context;
 use meson_api::Starting;
 use meson_certs::{Identity, PeerId};
 use meson_consensus::{ConsensusNode, Members, NodeId, Options};
-use meson_engine::bootstrap::{self, Newcomer};
+use meson_engine::bootstrap::{self, Forecast, Newcomer};
 use meson_engine::error::EngineError;
 use meson_engine::standby::Outage;
 use meson_engine::{AtLimit, Engine, Topology};
@@ -81,6 +81,7 @@ impl ClusterNode {
             Arc::clone(&router) as Arc<dyn meson_transport::Handler>,
         );
         options.is_open = cluster.join;
+        options.alternatives = addresses(&founders);
         options.limits.call_bytes = MAX_CALL_BYTES;
         // Resting shards rely on it.
         let keep_alive = options.timing.keep_alive;
@@ -114,17 +115,9 @@ impl ClusterNode {
         cluster: &Cluster,
         starting: &Starting,
     ) -> anyhow::Result<(Topology, Options)> {
-        let own = NodeId::new(config.node.id);
         let folder = DataFolder::open(&config.node.data)?;
         let pinned = folder.pinned();
-        let newcomer = Newcomer {
-            node: own,
-            data: &config.node.data,
-            pinned: &pinned,
-            members: &self.founders,
-            joins: cluster.join,
-            peers: &*self.link,
-        };
+        let newcomer = self.newcomer(config, cluster, &pinned);
         let report = |reason: String| starting.set_reason(reason);
         let decided = folder.guard(Some(folder.stamp()), newcomer.decide(report));
         let (start_mode, incarnation) = decided.await??;
@@ -140,6 +133,29 @@ impl ClusterNode {
             ..options
         };
         Ok((topology, options))
+    }
+
+    /// Returns what [`Self::prepare`] would do now without data.
+    pub(crate) async fn forecast(&self, config: &Config, cluster: &Cluster) -> Forecast {
+        self.newcomer(config, cluster, &config.node.data)
+            .forecast()
+            .await
+    }
+
+    fn newcomer<'a>(
+        &'a self,
+        config: &'a Config,
+        cluster: &Cluster,
+        pinned: &'a Path,
+    ) -> Newcomer<'a> {
+        Newcomer {
+            node: NodeId::new(config.node.id),
+            data: &config.node.data,
+            pinned,
+            members: &self.founders,
+            joins: cluster.join,
+            peers: &*self.link,
+        }
     }
 
     /// Starts to answer all requests of other coordinators.

@@ -9,7 +9,7 @@ use meson_consensus::{Member, Members, NodeId, Timing};
 use meson_core::definition::Replication;
 use meson_engine::{Group, ShapeError, check_groups, check_members};
 use meson_protocol::api::is_host_and_port;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// The cluster. Without this section, the coordinator is a cluster with one node.
 #[derive(Debug, Clone, Deserialize)]
@@ -39,7 +39,8 @@ pub(crate) struct Cluster {
     /// shard. They found a cluster. Later, only `mesonctl cluster apply` changes them.
     #[serde(default, rename = "group")]
     pub(crate) groups: Vec<GroupEntry>,
-    /// The first members of the cluster. Must be the same on all of them. A node that joins needs none.
+    /// The members. A new cluster needs the same list on all of them. Later, the cluster keeps its own list, and
+    /// [follows a new `addr`](../operations/nodes.md#change-addresses). A node that joins needs none.
     #[serde(default, rename = "member")]
     pub(crate) members: Vec<MemberEntry>,
 }
@@ -91,7 +92,7 @@ pub(crate) struct GroupEntry {
 
 /// Raft timing. The defaults are for one network. In several regions, `election_min_ms` must be at least five
 /// times the longest round trip, and `heartbeat_ms` a fifth of that.
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct RaftTiming {

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// A pool moves to another coordinator after a leader election, which takes up to a second.
 const MIN_MS: u64 = 1_000;
 /// A week.
 const MAX_MS: u64 = 7 * 24 * 3_600_000;
 
-/// When steps that name several regions move to the next region. Must be the same on all coordinators.
-#[derive(Debug, Clone, Copy, Deserialize)]
+/// When steps that name several regions move to the next region. [Nodes compare it](../operations/nodes.md#change-a-setting).
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Failover {

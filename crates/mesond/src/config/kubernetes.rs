@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::Bytes;
 use meson_kubernetes::{NodeClass, PodTemplate, Toleration};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::owners::{OwnerEntry, terms};
 use super::pool_keys::{
@@ -16,7 +16,7 @@ use super::prices::PoolPrices;
 use super::spark::PoolSpark;
 
 /// A namespace of a Kubernetes cluster.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct KubernetesPool {
@@ -82,7 +82,7 @@ pub(crate) struct KubernetesPool {
 }
 
 /// The executor, which starts the step in each Pod.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct KubernetesExecutor {
@@ -107,7 +107,7 @@ impl KubernetesExecutor {
 }
 
 /// Nodes of the same kind.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeEntry {

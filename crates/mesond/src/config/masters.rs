@@ -8,12 +8,12 @@ use meson_mesos::client::{HttpClientError, Masters, Tls, http_client};
 use meson_mesos::encoding::Encoding;
 use meson_mesos::secret::{Credential, Secret};
 use serde::de::{SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 type Problem = (&'static str, String);
 
 /// The key `masters`: a list of URLs, or one `zk://` URL.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct MasterNames(pub(crate) Vec<String>);
 
 impl<'de> Deserialize<'de> for MasterNames {
@@ -45,8 +45,8 @@ impl<'de> Deserialize<'de> for MasterNames {
 }
 
 /// Encoding of messages between coordinator and master.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema, serde::Serialize))]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PoolEncoding {
     /// Faster.
@@ -66,7 +66,7 @@ impl From<PoolEncoding> for Encoding {
 }
 
 /// Credential for masters that run with `--authenticate_http_frameworks`.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CredentialFile {
@@ -77,7 +77,7 @@ pub(crate) struct CredentialFile {
 }
 
 /// TLS settings for masters with `https://` URLs. With a `zk://` URL, this key turns HTTPS on.
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MasterTls {
@@ -211,7 +211,7 @@ fn read_text(path: &Path, key: &'static str) -> anyhow::Result<String> {
 mod tests {
     use super::*;
 
-    #[derive(Debug, Deserialize)]
+    #[derive(Debug, Serialize, Deserialize)]
     struct Pool {
         masters: MasterNames,
         #[serde(default)]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use meson_broker::BreakerPolicy;
 use meson_core::units::Duration;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::cache;
 use super::masters::{self, CredentialFile, MasterNames, MasterTls, PoolEncoding};
@@ -19,7 +19,7 @@ use super::users::{check_mounts, check_users, step_user};
 type Problem = (&'static str, String);
 
 /// A Mesos cluster.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Pool {
@@ -105,7 +105,7 @@ pub(crate) struct Pool {
 }
 
 /// How fast tasks are launched.
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Pacing {
@@ -136,7 +136,7 @@ impl Pacing {
 
 /// When the pool pauses launches. Many losses in a short time are a sign of a broken network or a bad
 /// executor, and new tasks would fail too. Running tasks go on.
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct CircuitBreaker {
@@ -192,7 +192,7 @@ impl CircuitBreaker {
 }
 
 /// The executor, which starts tasks on agents.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Executor {
@@ -228,7 +228,7 @@ impl Executor {
 }
 
 /// How an executor limits the memory of steps.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum MemoryMode {

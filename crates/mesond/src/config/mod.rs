@@ -25,6 +25,7 @@ mod reference;
 mod renamed;
 mod retention;
 mod runs;
+mod shared;
 mod sign_on;
 mod slurm;
 mod snapshots;

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use meson_protocol::notification::WebhookSecret;
 use meson_protocol::token::Secret;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// A target of notifications about runs. Workflows refer to it with `notify = ["NAME"]`. Needs one of `webhook`,
-/// `chat_file` and `command`. Must be the same on all coordinators.
-#[derive(Debug, Clone, Default, Deserialize)]
+/// `chat_file` and `command`. [Nodes compare it](../operations/nodes.md#change-a-setting).
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct NotifyTarget {

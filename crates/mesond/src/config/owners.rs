@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use meson_broker::OwnerTerms;
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::Bytes;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// Share and quota of an owner in this pool. Owners without an entry have weight 1 and no quota.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OwnerEntry {

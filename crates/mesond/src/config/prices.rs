@@ -1,10 +1,10 @@
 //! `[pool.prices]`: the cost of resources.
 
 use meson_core::run::view::Prices;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// Prices for one hour, for `mesonctl cost`. Use the same currency in all pools.
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PoolPrices {

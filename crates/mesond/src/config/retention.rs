@@ -5,8 +5,8 @@ use meson_core::validate::MIN_RETENTION;
 use meson_engine::Retention as Kept;
 use serde::Deserialize;
 
-/// When runs and artifacts are deleted. Write a duration like `"90d"`, or `"forever"`. Must be the same on all
-/// coordinators, because the leader of a shard uses its own configuration.
+/// When runs and artifacts are deleted. Write a duration like `"90d"`, or `"forever"`. If the
+/// [nodes differ](../operations/nodes.md#change-a-setting), the longest time counts.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]

@@ -1,10 +1,10 @@
 //! `[runs]`: limits for runs.
 
 use meson_engine::EngineLimits;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
-/// Limits for runs. Must be the same on all coordinators.
-#[derive(Debug, Clone, Copy, Deserialize)]
+/// Limits for runs. [Nodes compare it](../operations/nodes.md#change-a-setting).
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Runs {

@@ -7,7 +7,7 @@ use meson_core::owner::Owner;
 use meson_core::units::Duration;
 use meson_protocol::api::Role;
 use meson_sign_on::{ClientOptions, ProviderOptions, Rule, check_url};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 const MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 
@@ -15,8 +15,8 @@ const MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 type Invalid = (&'static str, String);
 
 /// A provider of OpenID Connect, at which people or CI jobs [sign on](../operations/sign-on.md). Needs `client_id`
-/// or `audience`. Must be the same on all coordinators.
-#[derive(Debug, Clone, Deserialize)]
+/// or `audience`. [Nodes compare it](../operations/nodes.md#change-a-setting).
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SignOnProvider {
@@ -45,7 +45,7 @@ pub(crate) struct SignOnProvider {
 
 /// Gives permissions to the people or jobs with certain claims. If several rules match, the highest role counts. If
 /// none matches, the sign-on is refused.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct SignOnRule {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use meson_broker::slurm::{JobUsers, Owner, check_option};
 use meson_slurm::{Commands, JobUser};
 use nix::unistd::{Uid, User};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::owners::{OwnerEntry, terms};
 use super::pool_keys::{
@@ -18,7 +18,7 @@ use super::spark::PoolSpark;
 use super::users::{check_mounts, container_variables, step_user};
 
 /// A Slurm partition.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SlurmPool {
@@ -92,7 +92,7 @@ pub(crate) struct SlurmPool {
 }
 
 /// The executor, which starts tasks on Slurm nodes.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SlurmExecutor {

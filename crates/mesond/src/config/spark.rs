@@ -1,14 +1,14 @@
 //! `[pool.spark]`.
 
 use meson_protocol::spark::{MASTER_VARIABLE, SHARED_VARIABLE, SITE};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// The beginnings of the masters that `spark-submit` accepts.
 const MASTERS: [&str; 5] = ["spark://", "k8s://", "mesos://", "yarn", "local"];
 
 /// The [Spark cluster](../guides/spark.md) for `spark` and `hive` steps.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema, serde::Serialize))]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PoolSpark {
     /// The master for steps that name none, like `"spark://spark-1:7077"`. `"site"` selects the one in `spark-defaults.conf`.

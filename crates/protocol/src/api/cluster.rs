@@ -5,6 +5,10 @@ use utoipa::ToSchema;
 
 /// The header of a response with the URLs of the present coordinators, separated by commas.
 pub const COORDINATORS_HEADER: &str = "meson-coordinators";
+/// In the list of coordinators for an attempt: the digest of the certificate authorities that it should trust now.
+pub const AUTHORITY_HEADER: &str = "meson-authority";
+/// In a request and its response: the number of the coordinator that has passed them on, because it lacks a store.
+pub const FORWARDED_HEADER: &str = "meson-forwarded-by";
 
 use super::{ErrorDetail, Group, ShapeProgress};
 

@@ -16,6 +16,7 @@ mod pools;
 mod profile;
 mod runs;
 mod secrets;
+mod settings;
 mod shape;
 mod sign_on;
 mod store;
@@ -37,8 +38,9 @@ use utoipa::{PartialSchema, ToSchema};
 pub use self::access::{CreateToken, Identity, Role, SessionView, SignIn, TokenView};
 pub use self::changes::{RunChanges, StepHistory};
 pub use self::cluster::{
-    COORDINATORS_HEADER, ClusterView, DrainNode, HealthView, JobState, JobView, JoinNode, NodeView,
-    RepairView, ReplicaState, ReplicasView, ShardView, StoreView, TransferShard, UpgradedCluster,
+    AUTHORITY_HEADER, COORDINATORS_HEADER, ClusterView, DrainNode, FORWARDED_HEADER, HealthView,
+    JobState, JobView, JoinNode, NodeView, RepairView, ReplicaState, ReplicasView, ShardView,
+    StoreView, TransferShard, UpgradedCluster,
 };
 pub use self::explain::{
     AgentVerdict, ChangeView, Explanation, GangView, HolderView, IterationCounts, NextRoom,
@@ -57,6 +59,7 @@ pub use self::runs::{
     UndeliveredNotification,
 };
 pub use self::secrets::{SecretView, SetSecret};
+pub use self::settings::{KnownStore, NodeSettings, SettingsView, SharedSettings};
 pub use self::shape::{
     ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlaces, ShapePlan, ShapePool,
     ShapeProgress, ShapeView, is_host_and_port,

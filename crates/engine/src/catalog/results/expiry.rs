@@ -104,7 +104,7 @@ impl<'l> Edit<'l> {
 
 /// Deletes the expired results of a shard. Does nothing if this coordinator does not lead it.
 pub(crate) async fn delete_unused(node: &Node, shard: &Shard) -> Result<(), EngineError> {
-    let retention = node.options().retention.artifacts;
+    let retention = node.retention().artifacts;
     let (Some(leader), Some(retention)) = (Leader::here(node, shard), retention) else {
         return Ok(());
     };

@@ -70,29 +70,34 @@ fn check_member(node: NodeId, Member { addr, http, .. }: &Member) -> Result<(), 
     Ok(())
 }
 
-/// Checks the wanted nodes against the present ones, and against those that have left.
-pub(super) fn succession(
+/// Checks the wanted nodes against those that have left.
+pub(super) fn succession(wanted: &Members, removed: &BTreeSet<NodeId>) -> Result<(), ShapeError> {
+    match wanted.keys().find(|it| removed.contains(it)) {
+        Some(node) => Err(ShapeError::new(
+            ID,
+            format!("the node number {node} cannot be used"),
+            "give the node a number from 1 that the cluster never had",
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Refuses a new address for a node that runs elsewhere, so that an old file cannot cut off a majority. `runs_at` returns
+/// `None` for a node that does not answer.
+pub(crate) fn check_moves(
     wanted: &Members,
     present: &Members,
-    removed: &BTreeSet<NodeId>,
+    runs_at: impl Fn(NodeId) -> Option<String>,
 ) -> Result<(), ShapeError> {
     for (node, Member { addr, .. }) in wanted {
-        if removed.contains(node) {
-            let cause = format!("the node number {node} cannot be used");
-            return Err(ShapeError::new(
-                ID,
-                cause,
-                "give the node a number from 1 that the cluster never had",
-            ));
-        }
-        let before = present.get(node).map(|it| &it.addr);
-        if let Some(before) = before.filter(|it| !it.is_empty() && *it != addr) {
-            let cause =
-                format!("node {node} has the address {before}, which cannot change to {addr}");
+        let moves = present
+            .get(node)
+            .is_some_and(|it| !it.addr.is_empty() && it.addr != *addr);
+        if let Some(now) = runs_at(*node).filter(|it| moves && it != addr) {
             return Err(ShapeError::new(
                 ADDR,
-                cause,
-                "add a node with a new number instead",
+                format!("node {node} runs at {now}, so its address cannot change to {addr}"),
+                "drain and stop that node first, or restart it with the new address",
             ));
         }
     }

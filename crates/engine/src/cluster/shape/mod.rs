@@ -28,8 +28,8 @@ use meson_core::units::Timestamp;
 use meson_protocol::api::ShapeProgress;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::check::lacking;
 pub use self::check::{check_groups, check_members};
+pub(crate) use self::check::{check_moves, lacking};
 pub use self::losses::losses;
 pub(crate) use self::moves::{Move, moves};
 pub(crate) use self::places::{PlacePlanner, must_move, needs_pool, targets};
@@ -92,7 +92,7 @@ impl Present<'_> {
     ) -> Result<Change, ShapeError> {
         let layout = self.topology.layout.next(groups, now, random)?;
         let before = self.members();
-        check::succession(&members, &before, &self.topology.removed)?;
+        check::succession(&members, &self.topology.removed)?;
         check::first_group(layout.groups())?;
         check_groups(layout.groups(), Some(&members))?;
         // A new node answers only after it was added.

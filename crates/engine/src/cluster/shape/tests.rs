@@ -340,7 +340,6 @@ fn impossible_shapes_are_refused_with_a_remedy() {
         ),
         (5, "node-1:7071", "nodes 1 and 5 have the same address"),
         (5, "node-5", "write host:port"),
-        (2, "other:7071", "cannot change"),
     ] {
         let mut members = members.clone();
         members.insert(NodeId::new(node), Member::at(addr));
@@ -408,4 +407,13 @@ fn repair_needs_only_the_shards_that_the_node_may_have() {
     others.remove(&node);
     model.apply(&others, &groups);
     assert!(!model.topology.is_repairing(node));
+}
+
+#[test]
+fn address_changes_unless_its_node_runs_elsewhere() {
+    let at = |addr: &str| Members::from([(NodeId::new(2), Member::at(addr))]);
+    for (runs_at, is_allowed) in [(None, true), (Some("new:1"), true), (Some("old:1"), false)] {
+        let checked = check_moves(&at("new:1"), &at("old:1"), |_| runs_at.map(str::to_owned));
+        assert_eq!(checked.is_ok(), is_allowed, "{runs_at:?}");
+    }
 }

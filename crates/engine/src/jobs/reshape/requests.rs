@@ -6,8 +6,8 @@ use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapePool};
 use meson_protocol::survival::{Missing, weaknesses};
 
 use super::{Committed, members};
-use crate::cluster::monitor;
-use crate::cluster::shape::{PlacePlanner, Present, check_members, losses, moves};
+use crate::cluster::shape::{PlacePlanner, Present, check_members, check_moves, losses, moves};
+use crate::cluster::{monitor, other_nodes};
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::{Change, Topology};
 use crate::machine::{allows, require};
@@ -134,8 +134,14 @@ impl ShardCall for Reshape {
             }
             Some(other) => return Err(in_progress(Self::ACTION, other)),
             None => {
-                let up = monitor::reachable_nodes(node).await;
-                let is_up = |it| up.contains(&it) || node.is_up(it);
+                let mut up = monitor::states_of(node, other_nodes(node)).await;
+                up.insert(node.consensus().node_id(), node.own_state());
+                let before = present.members();
+                check_moves(&members, &before, |it| match &up.get(&it)?.moved_to {
+                    Some(moved) => Some(moved.addr.clone()),
+                    None => Some(before.get(&it)?.addr.clone()),
+                })?;
+                let is_up = |it| up.contains_key(&it) || node.is_up(it);
                 present.plan(members, groups, is_up, node.now(), || node.random())?
             }
         };

@@ -45,12 +45,20 @@ async fn withdraw_abandoned(node: &Node) {
 }
 
 async fn free_replaced(node: &Node) {
-    let Some(keep) = node.options().retention.replaced_checkpoints else {
+    let Some(mut keep) = node.options().retention.replaced_checkpoints else {
         return;
     };
     let (mut replaced, mut pause) = (BTreeSet::new(), Duration::ZERO);
     loop {
         sleep(pause.max(keep.to_std())).await;
+        match node.retention().replaced_checkpoints {
+            Some(longest) if longest == keep => {}
+            // The pause has been that of another time.
+            longest => {
+                (keep, replaced) = (longest.unwrap_or(keep), BTreeSet::new());
+                continue;
+            }
+        }
         let start = Instant::now();
         pause = Duration::ZERO;
         match round(node, &replaced).await {

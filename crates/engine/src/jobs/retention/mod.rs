@@ -13,7 +13,7 @@
 //!     [`logs`]    merges the parts of its log, or marks it as incomplete
 //! ```
 //!
-//! Nothing is deleted in the store of another cluster: see [`ownership`].
+//! Nothing is deleted in the store of another cluster: see [`ownership`]. Each time is the [longest](Cluster::retention) of all members.
 //!
 //! Only leaders delete state. A Delete command contains the state in which the leader saw the
 //! object, and the state machine deletes the object only if it is still in this state. So a command
@@ -136,7 +136,7 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
     if is_interval && let Err(error) = delete_profiles(&leader).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused profiles, trying again later");
     }
-    let restorable = earliest_now(&node).before(node.options().retention.idle_blobs);
+    let restorable = earliest_now(&node).before(node.retention().idle_blobs);
     if is_interval && let Err(error) = backups::release(&leader, restorable).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot release the checkpoints of old backups, trying again later");
     }
@@ -147,7 +147,7 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
 
 /// Deletes the profiles of steps that have not run for as long as artifacts are kept.
 async fn delete_profiles(leader: &Leader) -> Result<(), EngineError> {
-    let Some(retention) = leader.node.options().retention.artifacts else {
+    let Some(retention) = leader.node.retention().artifacts else {
         return Ok(());
     };
     let before = earliest_now(&leader.node).before(retention);

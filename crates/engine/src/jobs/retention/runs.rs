@@ -89,9 +89,10 @@ impl ShardCall for Delete {
     }
 }
 
-/// The result of the last [`Sweep`] of a shard. It is valid for one term, because other leaders have other clocks.
+/// The result of the last [`Sweep`] of a shard. It is valid for one term, because other leaders have other clocks, and
+/// for one default retention.
 #[derive(Clone, Copy, Default)]
-pub(super) struct LastSweep(Option<(Term, Timestamp)>);
+pub(super) struct LastSweep(Option<((Term, Option<meson_core::units::Duration>), Timestamp)>);
 
 /// Completes interrupted deletions. With `expired`, also deletes expired runs.
 pub(super) async fn delete(
@@ -102,12 +103,12 @@ pub(super) async fn delete(
 ) -> Result<(), EngineError> {
     finish_deleted(node, shard).await?;
     if expired {
-        let term = shard.leadership().borrow().term;
-        let read_to = last.0.filter(|(of, _)| *of == term);
+        let (term, default) = (shard.leadership().borrow().term, node.retention().runs);
+        let read_to = last.0.filter(|(of, _)| *of == (term, default));
         let read_to = read_to.map(|(_, time)| time).unwrap_or_default();
-        let mut sweep = Sweep::new(earliest_now(node), node.options().retention.runs, read_to);
+        let mut sweep = Sweep::new(earliest_now(node), default, read_to);
         delete_expired(node, shard, &mut sweep).await?;
-        last.0 = Some((term, sweep.finish()));
+        last.0 = Some(((term, default), sweep.finish()));
     }
     Ok(())
 }

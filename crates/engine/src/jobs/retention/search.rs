@@ -281,7 +281,7 @@ impl Found {
     /// Deletes old artifacts from the registry if no run refers to them. A run refers to the
     /// artifacts that it reused.
     async fn delete_artifacts(&self, node: &Node) -> Result<(), EngineError> {
-        let Some(retention) = node.options().retention.artifacts else {
+        let Some(retention) = node.retention().artifacts else {
             return Ok(());
         };
         for shard in node.shards() {
@@ -356,7 +356,7 @@ impl Found {
         stores: &Stores,
         own: &[Store],
     ) -> Result<(), EngineError> {
-        let keep = node.options().retention.idle_blobs;
+        let keep = node.retention().idle_blobs;
         let mut changes: BTreeMap<ShardId, Changes<'_>> = node
             .shards()
             .iter()

@@ -1,0 +1,174 @@
+//! `mesond install`: makes a coordinator of this machine.
+//!
+//! ```text
+//!   guards ──► user ──► folders ──► keys ──► `mesond check` of the new file ──► file and unit ──► start ──► wait
+//! ```
+//!
+//! * [`guards`]: refuse the file of another machine or cluster. [`layout`]: the paths in a configuration.
+//! * [`host`]: changes this machine, or prints what it would change. [`folders`]: the data folder and the shared ones.
+//! * [`service`]: the systemd unit, and the running node.
+
+mod folders;
+mod guards;
+mod host;
+mod layout;
+mod service;
+
+use std::io::Read;
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::Context;
+use meson_protocol::machine_file::{CONFIGURATION, FORMAT, KEYS, MachineFile};
+
+use self::host::Host;
+use self::layout::Layout;
+use crate::config::ConfigError;
+
+const FOLDER: &str = "/etc/meson";
+/// The file with the number of the node, for the unit.
+const NODE_FILE: &str = "node";
+const MAX_BYTES: u64 = 8 << 20;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The file for this machine, or `-` for standard input.
+    file: PathBuf,
+    /// Print the steps, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Install and check everything, but do not call systemd.
+    #[arg(long)]
+    no_start: bool,
+    /// Accept a host name that does not lead to an address of this machine, as behind a NAT.
+    #[arg(long)]
+    trust_host: bool,
+}
+
+fn refusal(problem: impl std::fmt::Display) -> anyhow::Error {
+    ConfigError::Argument(format!("cannot install the coordinator: {problem}")).into()
+}
+
+fn installed(name: &str) -> PathBuf {
+    Path::new(FOLDER).join(name)
+}
+
+fn read(path: &Path) -> anyhow::Result<MachineFile> {
+    let mut text = String::new();
+    let source = if path == "-" {
+        "/dev/stdin".as_ref()
+    } else {
+        path
+    };
+    let read = match path == "-" {
+        true => std::io::stdin().take(MAX_BYTES).read_to_string(&mut text),
+        false => {
+            std::fs::File::open(path).and_then(|it| it.take(MAX_BYTES).read_to_string(&mut text))
+        }
+    };
+    let wrong = |problem: &str| {
+        let source = source.display();
+        refusal(format!(
+            "{source}: {problem}; use the file that `mesonctl cluster prepare` has written for this machine"
+        ))
+    };
+    read.map_err(|error| wrong(&error.to_string()))?;
+    // The whole error would quote a line, which may have a key.
+    let file: MachineFile = toml::from_str(&text).map_err(|error| wrong(error.message()))?;
+    let is_below = |name: &String| {
+        Path::new(name)
+            .components()
+            .all(|it| matches!(it, Component::Normal(_)))
+    };
+    if file.format > FORMAT {
+        return Err(refusal(
+            "the file is from a later release; install that release on this machine",
+        ));
+    }
+    if !file.files.contains_key(CONFIGURATION)
+        || !file.files.keys().all(is_below)
+        || !meson_core::ids::is_name(&file.user.replace('.', "_"))
+    {
+        return Err(wrong("it is incomplete or damaged"));
+    }
+    Ok(file)
+}
+
+pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
+    let file = read(&options.file)?;
+    let layout = Layout::of(&file.files[CONFIGURATION], file.node).map_err(refusal)?;
+    guards::check(&file, &layout, &options)?;
+    let mut host = Host::new(options.dry_run, &file.user)?;
+    folders::create(&host, &layout, !installed(CONFIGURATION).exists()).await?;
+    let program = host.program()?;
+
+    let tried = try_files(&mut host, &file, &program, &options).await;
+    if tried.is_err() {
+        host.undo_files();
+        return tried;
+    }
+    host.write(&installed(CONFIGURATION), &file.files[CONFIGURATION], true)?;
+    host.write(
+        &installed(NODE_FILE),
+        &format!("MESON_NODE={}\n", file.node),
+        false,
+    )?;
+    host.write(
+        service::UNIT_FILE.as_ref(),
+        &service::unit(&program, &file.user, &layout),
+        false,
+    )?;
+    match (options.dry_run, options.no_start) {
+        (true, _) => println!("would run `mesond check`, and start the node; nothing was changed"),
+        (_, true) => println!(
+            "node {} is installed; start it with `systemctl enable --now mesond`",
+            file.node
+        ),
+        _ => service::start(file.node, host.has_changed_files()).await?,
+    }
+    Ok(())
+}
+
+/// Writes the files that the configuration names, and checks it before it replaces the present one.
+async fn try_files(
+    host: &mut Host,
+    file: &MachineFile,
+    program: &Path,
+    options: &Options,
+) -> anyhow::Result<()> {
+    for (name, text) in file.files.iter().filter(|(name, _)| *name != CONFIGURATION) {
+        let path = installed(name);
+        match std::fs::read_to_string(&path) {
+            Ok(present) if name.starts_with(KEYS) && present != *text => {
+                println!(
+                    "keep {}, which differs from the file; see docs/operations/certificates.md",
+                    path.display()
+                );
+            }
+            _ => host.write(&path, text, true)?,
+        }
+    }
+    if options.dry_run {
+        return Ok(());
+    }
+    let (next, text) = (installed("cluster.next.toml"), &file.files[CONFIGURATION]);
+    host.put(&next, text, true)?;
+    let mut check = host.command(program);
+    check
+        .args(["check", "--node", &file.node.to_string(), "--config"])
+        .arg(&next);
+    let checked = check.status();
+    std::fs::remove_file(&next)?;
+    if !checked.context("cannot run `mesond check`")?.success() {
+        return Err(refusal(
+            "its check has failed, so no setting was changed; mend the problems above, and repeat this command",
+        ));
+    }
+    let is_new = std::fs::read_to_string(installed(CONFIGURATION))
+        .ok()
+        .as_ref()
+        != Some(text);
+    if !options.no_start && (is_new || host.has_changed_files()) {
+        service::check_restart(file.node).await?;
+    }
+    Ok(())
+}
