@@ -355,6 +355,12 @@ async fn run(mut cli: Cli, otherwise: Option<Command>) -> Result<(), Failure> {
         }
         Command::Backup(args) => backup::run(&client()?, &args.dir, args.partial, json).await,
         Command::Chaos(_) => unreachable!("`main` runs it"),
+        Command::Cluster(cluster::ClusterCommand::Prepare(options)) => {
+            Box::pin(commands::admin::prepare::run(
+                *options, &contexts, timeout, json,
+            ))
+            .await
+        }
         Command::Cluster(command) => cluster::run(command, &client()?, json).await,
         Command::Token(command) => tokens::run(command, client, json).await,
         Command::Login(login) => login::run(login, &cli.connection, &contexts, timeout, json).await,

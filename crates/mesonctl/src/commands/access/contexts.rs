@@ -144,6 +144,10 @@ impl Contexts {
         }
     }
 
+    pub(crate) fn named(&self, name: &str) -> Option<&Target> {
+        self.all.get(name)
+    }
+
     pub(crate) fn is_current(&self, name: &str) -> bool {
         self.current.as_deref() == Some(name)
     }

@@ -174,6 +174,18 @@ fn create_cluster_files(
     })
 }
 
+/// Does what `certs init` does without options, and prints nothing.
+pub(super) fn init(dir: &Path, cluster: &str) -> Result<(), Failure> {
+    create_cluster_files(
+        dir,
+        cluster,
+        dir.join("secret"),
+        rand::random(),
+        clock::now(),
+    )
+    .map(drop)
+}
+
 /// The first line of the output of `certs init` and `certs issue`.
 fn authority_line(created: bool, cluster: &str, dir: &Path) -> String {
     let verb = if created { "created" } else { "used" };

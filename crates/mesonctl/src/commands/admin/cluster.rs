@@ -7,7 +7,7 @@ use meson_protocol::api::{ClusterView, JoinNode, ReshapeOptions, TransferShard, 
 use serde_json::Value;
 
 use crate::api::client::Client;
-use crate::commands::admin::{drain, pool, shape, verify};
+use crate::commands::admin::{drain, pool, prepare, shape, verify};
 use crate::failure::Failure;
 use crate::output::{show, terminal};
 
@@ -17,6 +17,10 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(clap::Subcommand)]
 pub(crate) enum ClusterCommand {
+    /// Write the settings, the keys, your context, and a file for each machine of a cluster. `mesond install` reads such a file.
+    ///
+    /// Repeat it to add or replace a machine, or after you have edited `cluster.toml`. It replaces no keys.
+    Prepare(Box<prepare::Options>),
     /// Show coordinators, shards and pools.
     Status,
     /// Check the files of all coordinators, and compare the replicas of all shards. --timeout does not limit that.
@@ -123,6 +127,7 @@ pub(crate) async fn run(
                 )
             });
         }
+        ClusterCommand::Prepare(_) => unreachable!("it needs no client, so `run` has it"),
         ClusterCommand::Verify => return verify::run(client, json).await,
         ClusterCommand::Shape => return shape::print(client, json).await,
         ClusterCommand::Apply {

@@ -8,6 +8,7 @@ mod drain;
 pub(crate) mod limits;
 pub(crate) mod owners;
 pub(crate) mod pool;
+pub(crate) mod prepare;
 pub(crate) mod secrets;
 pub(crate) mod shape;
 mod verify;

@@ -1,0 +1,152 @@
+//! `mesonctl cluster prepare`: fills the folder of a cluster.
+//!
+//! ```text
+//!   cluster.toml        the settings of all nodes. Only the first call writes it; later ones change its members
+//!   certs/              as from `certs init`
+//!   files/              the operator's own files that the settings name
+//!   machines/HOST.toml  all of that for one machine, without the authority's key
+//! ```
+//!
+//! * [`first`]: writes the first settings. [`hosts`]: reads and changes their members.
+//! * [`folder`]: the files. [`running`]: the user's context, and the members of the running cluster.
+
+mod first;
+mod folder;
+mod hosts;
+mod running;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use self::folder::Folder;
+use self::hosts::Settings;
+use crate::failure::Failure;
+use crate::output::show;
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Folder for the files of the cluster. Keep it private.
+    #[arg(value_hint = clap::ValueHint::DirPath)]
+    dir: PathBuf,
+    /// Names or IP addresses of the coordinators. Repeat it for each region. To add a machine, list it with all present ones.
+    #[arg(long, value_name = "[REGION=]HOST,HOST")]
+    hosts: Vec<String>,
+    /// Give the number of a stopped or lost node to another machine. Can be repeated.
+    #[arg(long, value_name = "OLD=NEW")]
+    replace: Vec<String>,
+    /// Print what would change, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    first: first::Choices,
+}
+
+/// What a call has done, or would do.
+#[derive(Default, Serialize)]
+struct Outcome {
+    cluster: String,
+    dry_run: bool,
+    steps: Vec<String>,
+    notes: Vec<String>,
+    /// The machines whose file is new or has changed.
+    install: Vec<Machine>,
+}
+
+#[derive(Serialize)]
+struct Machine {
+    node: u64,
+    host: String,
+    file: PathBuf,
+}
+
+fn refusal(problem: impl std::fmt::Display) -> Failure {
+    Failure::input(format!("cannot prepare the cluster: {problem}"))
+}
+
+pub(crate) async fn run(
+    options: Options,
+    contexts: &Path,
+    timeout: Duration,
+    json: bool,
+) -> Result<(), Failure> {
+    let folder = Folder::open(&options.dir, options.dry_run)?;
+    let listed = hosts::parse(&options.hosts).map_err(refusal)?;
+    let (mut settings, is_new) = match folder.settings()? {
+        Some(text) => (Settings::parse(&text).map_err(refusal)?, false),
+        None => (
+            options
+                .first
+                .settings(&options.dir, &listed)
+                .map_err(refusal)?,
+            true,
+        ),
+    };
+    let (name, before) = (
+        settings.cluster().map_err(refusal)?,
+        settings.members().map_err(refusal)?,
+    );
+    if !is_new {
+        options
+            .first
+            .check_unchanged(&settings, folder.user())
+            .map_err(refusal)?;
+    }
+    settings.replace(&options.replace).map_err(refusal)?;
+    settings
+        .add(&listed, folder.highest_node())
+        .map_err(refusal)?;
+    let members = settings.members().map_err(refusal)?;
+    let mut context = running::Context::read(contexts, &name, folder.authority().as_deref())?;
+
+    let mut outcome = Outcome {
+        cluster: name.clone(),
+        dry_run: options.dry_run,
+        ..Outcome::default()
+    };
+    let has_keys = folder.ensure_keys(&name, is_new, &mut outcome)?;
+    if has_keys {
+        context.update(&folder, &members)?;
+    }
+    if !is_new {
+        // The cluster may refuse the members, so this comes before the files.
+        context
+            .tell_cluster(&before, &members, timeout, &mut outcome)
+            .await?;
+    }
+    let user = options
+        .first
+        .user
+        .as_deref()
+        .or(folder.user())
+        .unwrap_or(first::USER)
+        .to_owned();
+    folder.write(&settings, &members, &user, &mut outcome)?;
+    context.save(contexts, &mut outcome)?;
+    show::print(json, &outcome, Outcome::text)
+}
+
+impl Outcome {
+    fn text(&self) -> String {
+        let would = if self.dry_run { "would " } else { "" };
+        let mut lines = Vec::from_iter(self.steps.iter().map(|it| format!("{would}{it}")));
+        lines.extend(self.notes.iter().map(|it| format!("note: {it}")));
+        if self.dry_run {
+            lines.push("nothing was changed".to_owned());
+        } else if self.install.is_empty() {
+            lines.push("the files of all machines are up to date".to_owned());
+        } else {
+            lines.push("\nnext, in this order:".to_owned());
+            let command = |it: &Machine| {
+                format!(
+                    "  ssh root@{} mesond install - < {}",
+                    it.host,
+                    first::shell_word(&it.file)
+                )
+            };
+            lines.extend(self.install.iter().map(command));
+        }
+        lines.join("\n")
+    }
+}
