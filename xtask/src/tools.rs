@@ -137,6 +137,14 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
             packages: &["iproute2"],
         }],
     ),
+    // Runs the unit of a coordinator on separate machines.
+    Tool::debian(
+        &["systemctl"],
+        &[Need {
+            installed: || has("systemctl"),
+            packages: &["systemd"],
+        }],
+    ),
     // Makes clocks jump in the chaos scenario `clock-jump`.
     Tool::debian(
         &["faketime"],

@@ -1,4 +1,4 @@
-//! The cluster of `docs/operations/new-cluster.md`, with each part on its own machine.
+//! The cluster of `docs/reference/cluster-by-hand.md`, with each part on its own machine.
 
 use std::fs;
 

@@ -202,7 +202,7 @@ fn agent(
     Ok(agent)
 }
 
-/// Returns the shipped file with the changes that `docs/operations/new-cluster.md` lists.
+/// Returns the shipped file with the changes that `docs/reference/cluster-by-hand.md` lists.
 fn configuration(plan: &Plan, programs: &Path, store: &Path) -> String {
     let (scheme, access) = match plan.is_secure {
         true => ("https", "tls = true"),

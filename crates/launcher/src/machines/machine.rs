@@ -27,6 +27,8 @@ pub struct Setup {
     pub mounts: Vec<PathBuf>,
     /// A process has no other variables than these, `HOME`, `PATH` and those of its command.
     pub variables: BTreeMap<String, String>,
+    /// The machine runs systemd, and has its own users, its own `/etc` and its own `/usr/local/bin`.
+    pub has_systemd: bool,
 }
 
 impl Setup {
@@ -119,6 +121,9 @@ impl Machine {
         let (network, root) = (&self.network, self.file("/"));
         if !root.exists() {
             disk::install(&root, &self.name)?;
+            if self.setup.has_systemd {
+                disk::add_systemd(&root, &network.programs)?;
+            }
         }
         let address = match self.setup.address {
             Some(address) => address,
@@ -134,7 +139,9 @@ impl Machine {
         for (mode, folders) in [("ro", &network.programs), ("rw", &self.setup.mounts)] {
             arguments.extend(folders.iter().flat_map(|it| [mode.to_owned(), text(it)]));
         }
-        let init = Holder::start(&NEW_NAMESPACES, include_str!("boot.sh"), &arguments)?;
+        let systemd = self.setup.has_systemd.then_some(include_str!("systemd.sh"));
+        let script = include_str!("boot.sh").to_owned() + systemd.unwrap_or_default();
+        let init = Holder::start(&NEW_NAMESPACES, &script, &arguments)?;
         network.connect(&port, true)?;
         let programs = String::from_iter(network.programs.iter().map(|it| text(it) + ":"));
         let mut variables = BTreeMap::from([

@@ -1,0 +1,232 @@
+//! `mesonctl cluster prepare` and `mesond install`, as the manual has them.
+
+use std::fs;
+
+use meson_tests::{DEADLINE, amount, available, needs, root};
+
+use super::fleet::{Fleet, NODES, address, blocks, name};
+use super::run;
+
+/// Leaves on a machine what `apt-get install slurm-wlm` does. The programs and the users are those of the host.
+const SLURM_PACKAGE: &str = "
+    install -d -o munge -g munge -m 711 /var/lib/munge /var/log/munge
+    install -d -o slurm -g slurm /var/lib/slurm/slurmctld /var/lib/slurm/slurmd /var/log/slurm
+    head -c 128 /dev/urandom >/etc/munge/munge.key; chown munge: /etc/munge/munge.key; chmod 600 /etc/munge/munge.key
+    cp /lib/systemd/system/{munge,slurmctld,slurmd}.service /etc/systemd/system
+    systemctl enable --now munge slurmctld slurmd";
+
+const CHECK: &str = "mesond check --config /etc/meson/cluster.toml --node 1";
+
+/// Lists the files of Meson on a machine, with their owners and their content.
+const FILES: &str = "find /etc/meson /etc/systemd/system/mesond.service -type f -printf '%u %m ' -exec md5sum {} \\; 2>&1 | sort";
+
+#[test]
+fn manual_leads_from_bare_machines_to_the_first_pipeline() {
+    let has_slurm = available(
+        "slurm",
+        std::path::Path::new("/lib/systemd/system/slurmd.service").exists(),
+    );
+    let Some(mut fleet) = has_slurm.then(Fleet::new).flatten() else {
+        return;
+    };
+    let [packages, once, each] = blocks("slurm.md", "Set up Slurm on bare machines");
+    assert_eq!(packages, "apt-get install --yes slurm-wlm\n");
+    NODES
+        .into_iter()
+        .for_each(|it| drop(run(fleet.on(it), SLURM_PACKAGE)));
+    run(fleet.on(NODES[0]), &once);
+    NODES
+        .into_iter()
+        .for_each(|it| drop(run(fleet.on(it), &each)));
+
+    let [programs, commands] = blocks("new-cluster.md", "Set up a new cluster");
+    assert!(programs.lines().count() + commands.lines().count() <= 7);
+    let (prepare, install) = commands.split_once('\n').unwrap();
+    let first = install.lines().next().unwrap();
+    fleet.types(&format!(
+        "{prepare} --dry-run\ntest ! -e example -a ! -e .config"
+    ));
+    fleet.types(prepare);
+    fleet.types(&first.replace("install", "install --dry-run"));
+    run(
+        fleet.on(NODES[0]),
+        "test ! -e /etc/meson -a ! -e /shared/meson",
+    );
+    let printed = fleet.types(install);
+    assert!(printed.contains("node 3 is ready"), "{printed}");
+    let authority_key = run(fleet.on("laptop"), "sed -n 2p example/certs/ca.key");
+    fleet.refuses(&format!("grep -rF '{authority_key}' example/machines"), "");
+
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let pipeline = readme
+        .split("```python\n")
+        .nth(1)
+        .unwrap()
+        .split("```")
+        .next()
+        .unwrap();
+    fs::write(fleet.on("laptop").file("pipeline.py"), pipeline).unwrap();
+    let [status, trial, token] = blocks("new-cluster.md", "Check it");
+    let run_pipeline = format!(
+        "timeout {} mesonctl run pipeline.py --wait --force",
+        2 * DEADLINE.as_secs()
+    );
+    let result = fleet.types(&format!("{status}{run_pipeline}"));
+    assert!(
+        result.contains("rate=0.1 loss=0.0") && !result.contains("does not see"),
+        "{result}"
+    );
+    assert!(
+        fleet
+            .types(&trial)
+            .contains("ok       files in [store] through each node")
+    );
+    fleet.types(&format!("{token}mesonctl token list | grep ada"));
+    fleet.refuses(
+        "curl -sSf --cacert example/certs/ca.pem https://node-1:7070/v1/runs",
+        "401",
+    );
+
+    let state = format!("{FILES}; systemctl show --property MainPID mesond");
+    let before = run(fleet.on(NODES[0]), &state);
+    assert!(fleet.types(prepare).contains("are up to date"));
+    fleet.types(first);
+    assert_eq!(run(fleet.on(NODES[0]), &state), before);
+
+    fleet.reboot(&NODES, false);
+    fleet.wait_until_well(3);
+    fleet.awaits("mesonctl runs --workflow train", "succeeded");
+    fleet.types(&format!(
+        "timeout {} mesonctl run note.star --wait",
+        2 * DEADLINE.as_secs()
+    ));
+}
+
+#[test]
+fn machines_with_new_addresses_replace_and_join_under_load() {
+    let Some(mut fleet) = Fleet::installed(address) else {
+        return;
+    };
+    let mut hosts = NODES.map(|it| address(fleet.on(it))).to_vec();
+    let [replace] = blocks("nodes.md", "Replace a machine");
+    fleet.start_load();
+    for (index, old) in NODES.into_iter().enumerate().take(amount(1, 3)) {
+        let new = format!("new-{index}");
+        fleet.add(&new);
+        let new = address(fleet.on(&new));
+        let commands = replace
+            .replace("node-3", &hosts[index])
+            .replace("node-4", &new);
+        fleet.refuses(
+            commands.lines().next().unwrap(),
+            "drain and stop that node first",
+        );
+        fleet.machines.get_mut(old).unwrap().wipe().unwrap();
+        fleet.types(&commands);
+        hosts[index] = new;
+        fleet.wait_until_well(3);
+    }
+
+    fleet.add("node-4");
+    hosts.push("node-4".to_owned());
+    let [add] = blocks("nodes.md", "Add a coordinator");
+    fleet.types(&add.replace("node-1,node-2,node-3,node-4", &hosts.join(",")));
+    fleet.wait_until_well(4);
+    fleet.end_load(&hosts);
+    fleet.types("mesonctl cluster verify");
+}
+
+#[test]
+fn cluster_returns_after_all_addresses_have_changed() {
+    let Some(mut fleet) = Fleet::installed(address) else {
+        return;
+    };
+    let before = run(fleet.on("laptop"), "mesonctl run note.star");
+    fleet.types(&format!("mesonctl status {before} --watch"));
+    let old = NODES.map(|it| address(fleet.on(it)));
+    fleet.reboot(&NODES, true);
+    let new = NODES.map(|it| address(fleet.on(it)));
+    let pairs = String::from_iter(
+        old.iter()
+            .zip(&new)
+            .map(|(old, new)| format!(" --replace {old}={new}")),
+    );
+    fleet.types(&format!("mesonctl cluster prepare example{pairs}"));
+    new.iter().for_each(|it| drop(fleet.install(it)));
+
+    fleet.wait_until_well(3);
+    let shape = fleet.types("mesonctl cluster shape");
+    assert!(
+        new.iter()
+            .all(|it| shape.contains(&format!("https://{it}:7070"))),
+        "{shape}"
+    );
+    fleet.awaits(&format!("mesonctl logs {before}"), &before);
+    fleet.types(&format!(
+        "timeout {} mesonctl run note.star --wait",
+        DEADLINE.as_secs()
+    ));
+}
+
+#[test]
+fn wrong_machines_get_their_cause_and_stay_unchanged() {
+    let Some(fleet) = Fleet::prepared(name).filter(|_| needs::program("faketime")) else {
+        return;
+    };
+    let install =
+        |host: &str, file: &str| format!("ssh root@{host} mesond install - < {file}.toml");
+    fleet.types("mesonctl cluster prepare other --hosts node-1,node-2,node-3 --store /shared/other --pool mesos:http://pool:5050");
+    fleet.refuses(
+        &install("node-1", "example/machines/node-2"),
+        "not a name or an address of this machine",
+    );
+    fleet.refuses(
+        &install("node-1", "example/cluster"),
+        "use the file that `mesonctl cluster prepare` has written",
+    );
+    fleet.install("node-1");
+    let before = run(fleet.on("node-1"), FILES);
+    fleet.refuses(
+        &install("node-1", "other/machines/node-1"),
+        "is the secret of another one",
+    );
+    fleet.refuses(
+        &install("node-1", "example/machines/node-2"),
+        "this machine is node 1",
+    );
+    assert_eq!(run(fleet.on("node-1"), FILES), before);
+
+    let (second, shared) = (
+        install("node-2", "example/machines/node-2"),
+        fleet.shared.display(),
+    );
+    run(
+        fleet.on("node-2"),
+        &format!("mount -t tmpfs none {shared}; mkdir /shared/store"),
+    );
+    fleet.refuses(&second, "does not see its folder /shared/store");
+    run(
+        fleet.on("node-2"),
+        &format!("test -z \"$(ls /shared/store)\"; umount {shared}"),
+    );
+
+    let rule = |verb| format!("ip rule {verb} ipproto udp dport 7071 blackhole");
+    run(
+        fleet.on("node-1"),
+        &format!(
+            "ip rule add pref 9 lookup local; ip rule delete pref 0; {} pref 1",
+            rule("add")
+        ),
+    );
+    fleet.refuses(&second, "open that UDP port");
+    run(fleet.on("node-1"), &rule("delete"));
+    run(fleet.on("node-2"), "test -z \"$(find /etc/meson -type f)\"");
+
+    fleet.install("node-2");
+    fleet.refuses(
+        &format!("ssh root@node-1 faketime -f +10m {CHECK}"),
+        "ahead of that of the node; synchronize the clocks",
+    );
+    fleet.install("node-3");
+    fleet.wait_until_well(3);
+}
