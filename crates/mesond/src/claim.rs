@@ -244,7 +244,7 @@ impl Claim {
                         "the {name} is retired and empty; remove its section, and restart this node"
                     )),
                     // The check of the store reports that.
-                    _ if store.refusal().is_some() => None,
+                    _ if is_shut(store) => None,
                     None => Some(format!("the {name} may be empty: {EMPTIED}")),
                     Some(marker) if self.matches(&marker) => None,
                     Some(marker) => Some(format!(
@@ -286,7 +286,9 @@ impl Claim {
             timeout(CHECK_EVERY, store.blobs.marker()).await??,
             engine.cluster(),
         );
-        if store.refusal().is_some() || (stored.is_none() && self.has_marked(store)) {
+        let is_emptied = stored.is_none() && self.has_marked(store);
+        store.set_unmarked(is_emptied && self.stores.are_several() && !is_shut(store));
+        if is_emptied || is_shut(store) {
             return Ok(stored);
         }
         let nodes = view.nodes.into_iter().map(|it| (it.id, it.addr));
@@ -314,6 +316,10 @@ impl Claim {
         }
         Ok(Some(stored))
     }
+}
+
+fn is_shut(store: &Store) -> bool {
+    matches!(*store.gate().borrow(), Gate::Closed(_))
 }
 
 /// Runs `mesond take-store`.

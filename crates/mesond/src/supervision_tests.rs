@@ -20,7 +20,8 @@ const CONFIG: &str = r#"
     pool = [{ user = "meson", masters = ["http://MASTER"], executor.command = "/usr/bin/meson-executor" }]
     cluster = { listen = "127.0.0.1:0", certificates = "coordinators", member = [{ id = 1, addr = "127.0.0.1:9" }] }
 "#;
-const JOBS: &str = "monitor the cluster; erase replicas; grant repairs; change the shape of the cluster; merge logs; \
+const JOBS: &str = "monitor the cluster; compare settings; follow addresses; identify the store; \
+    erase replicas; grant repairs; change the shape of the cluster; merge logs; \
     mark incomplete logs; delete old data; free replaced checkpoints; close former ids; follow signals (0); \
     register artifacts; trace runs (0); run schedules, triggers and limits (0); stream events (0); verify data; \
     open new groups; check the store; claim stores; send traces; record first data; follow members; renew certificates; \
@@ -102,7 +103,7 @@ async fn crash_jobs() -> Result<()> {
     let health: HealthView = client.get(url("health")).send().await?.json().await?;
     let names = Vec::from_iter(health.jobs.iter().map(|it| it.name.as_str()));
     assert_eq!((health.ready, names.join("; ").as_str()), (false, JOBS));
-    assert_eq!(metrics.jobs_failed.get(), 23);
+    assert_eq!(metrics.jobs_failed.get(), 26);
     for name in names {
         assert!(health.problems.iter().any(|it| it.contains(name)), "{name}");
         let line = format!("meson_job_crashes_total{{name={name:?}}} 6");

@@ -66,7 +66,7 @@ fn missing_copies_are_reported_and_made_up() {
     let run = site.submit("late.star");
     site.until(
         &format!("mesonctl explain {run}"),
-        "has lost its file cluster.json",
+        "it has lost its content or its mount",
     );
     site.stores()
         .run("mkdir -p store; ! grep -r weights-late store");

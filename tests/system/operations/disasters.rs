@@ -226,7 +226,7 @@ fn store_that_is_not_mounted_is_reported() {
     site.until(&health, "mount or restore the store");
     site.node(1).refuses(
         "mesond check --config cluster.toml",
-        "has lost the file cluster.json",
+        "it has lost its content or its mount",
     );
     site.node(1).run("mesond take-store --config cluster.toml");
     // The test has no influence on the disk of its machine.

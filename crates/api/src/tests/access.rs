@@ -10,7 +10,7 @@ use meson_protocol::api::{CancelRun, Role, SubmitRun};
 use serde_json::Value;
 
 use super::server::{NOW, Server, secret};
-use crate::access::{Permission, URLS_ROUTE, WORKER_ROUTE};
+use crate::access::{AUTHORITY_ROUTE, Permission, URLS_ROUTE, WORKER_ROUTE};
 use crate::routes::table;
 
 /// Returns a path for this pattern. Its objects do not exist.
@@ -81,7 +81,7 @@ async fn routes_refuse_missing_expired_and_weak_tokens() {
         let bearer = format!("Bearer {task}");
         let headers = [("authorization", &*bearer), ("x-meson-task", "w-1.a.1")];
         let status = server.send(method, path, &headers).await.status();
-        let outlives_attempt = matches!(endpoint.path, URLS_ROUTE | WORKER_ROUTE);
+        let outlives_attempt = matches!(endpoint.path, AUTHORITY_ROUTE | URLS_ROUTE | WORKER_ROUTE);
         assert_eq!(
             status == 403,
             !outlives_attempt,

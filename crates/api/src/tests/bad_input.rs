@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::access::{example, workflow};
 use super::server::{Server, secret};
-use crate::access::{Permission, URLS_ROUTE, WORKER_ROUTE};
+use crate::access::{AUTHORITY_ROUTE, Permission, URLS_ROUTE, WORKER_ROUTE};
 use crate::routes::table;
 
 /// Long enough for a loaded machine; a passing test never waits for it.
@@ -68,7 +68,7 @@ async fn invalid_and_huge_requests_get_clear_errors() {
         let close = "Connection: close\r\n";
         // The attempt of the token is not active.
         let huge = if endpoint.permission == Permission::Task
-            && !matches!(endpoint.path, URLS_ROUTE | WORKER_ROUTE)
+            && !matches!(endpoint.path, AUTHORITY_ROUTE | URLS_ROUTE | WORKER_ROUTE)
         {
             403
         } else if endpoint.path.starts_with("/v1/files/") && method == "PUT" {

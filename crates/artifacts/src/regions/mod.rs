@@ -46,6 +46,7 @@ pub struct Store {
     pub blobs: BlobStore,
     is_up: watch::Sender<bool>,
     sight: watch::Sender<Sight>,
+    is_unmarked: Arc<AtomicBool>,
     is_closed: Arc<AtomicBool>,
 }
 
@@ -75,6 +76,7 @@ impl Store {
             blobs,
             is_up: watch::Sender::new(true),
             sight: watch::Sender::default(),
+            is_unmarked: Arc::default(),
             is_closed: Arc::default(),
         }
     }
@@ -138,12 +140,22 @@ impl Store {
         }
     }
 
-    /// Returns why the gate is closed, with a remedy.
+    /// Records whether it has lost its marker, and so perhaps other files. It then counts as down, and gets no new data.
+    pub fn set_unmarked(&self, is_unmarked: bool) {
+        self.is_unmarked.store(is_unmarked, Ordering::Relaxed);
+        if is_unmarked {
+            self.set_up(false);
+        }
+    }
+
+    /// Returns why it gets no new data, with a remedy.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         match &*self.blobs.backend.gate().borrow() {
             Gate::Closed(problem) => Some(problem.clone()),
-            _ => None,
+            _ => self.is_unmarked.load(Ordering::Relaxed).then(|| {
+                "it has lost its file cluster.json; mount or restore the store".to_owned()
+            }),
         }
     }
 

@@ -7,7 +7,7 @@ use meson_artifacts::{Gate, Sight, StoreId};
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::KnownStore;
 
-const EMPTY: &str = "it has no file store.json, so this node writes nothing there; mount or restore the store; if its content is lost for all nodes, run `mesond take-store` to continue without it";
+const EMPTY: &str = "it has lost its content or its mount, so this node writes nothing there; mount or restore the store; if its content is lost for all nodes, run `mesond take-store` to continue without it";
 const OTHER: &str = "it is another store than that of the cluster, so this node writes nothing there; mount the right one, or correct `url`; if the cluster should change to this one, run `mesond take-store`";
 const OUTVOTED: &str = "the cluster uses another store, so this node writes nothing there; correct `url` or the mount; the cluster changes to this store when most nodes have it";
 const UNSHARED: &str = "other nodes see another store at their `url`, so this node writes nothing there; mount one folder on all coordinators, or use a bucket";
@@ -97,7 +97,8 @@ impl Findings<'_> {
             {
                 return self.awaiting(self.adoption());
             }
-            Some(_) => !known.was_at(self.url),
+            // A restore may bring an earlier store back, or copy its id only after its marker.
+            Some(StoreId { id, .. }) => !known.was_at(self.url) || known.former.contains(id),
             // A store that is restored from before its id has only a marker.
             None => !known.was_at(self.url) || self.has_marker,
         };
@@ -265,6 +266,8 @@ mod tests {
             assert_eq!(model.settle([("b", 2); 3], &order), [0; 0], "the mount of the copy is lost");
             model.folders.insert(2, (None, true));
             assert_eq!(model.settle([("b", 2); 3], &order), ALL);
+            model.folders.insert(2, model.folders[&0].clone());
+            assert_eq!(model.settle([("b", 2); 3], &order), ALL, "the restore has reached the id");
         }
 
         #[test]
