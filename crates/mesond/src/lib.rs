@@ -90,6 +90,9 @@ enum Command {
         /// Also read files of each node through the others. Run a step in each pool, and wait this long for it, or else two minutes. The coordinator must be running.
         #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "120")]
         trial: Option<u64>,
+        /// For `mesond install`: fail if a store is not the one on which the cluster has agreed.
+        #[arg(long, hide = true)]
+        same_stores: bool,
     },
     /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
     Restore(restore::Options),
@@ -152,9 +155,15 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
     let outcome = match command {
         Command::Dev(options) => system::run(dev::run(options, interface)),
         Command::Start(it) => system::run(coordinator::run(it.config, it.node, interface)),
-        Command::Check { file, trial } => {
+        Command::Check {
+            file,
+            trial,
+            same_stores,
+        } => {
             let trial = trial.map(Duration::from_secs);
-            system::run(async move { check::run(&file.config, file.node, trial).await })
+            system::run(
+                async move { check::run(&file.config, file.node, trial, same_stores).await },
+            )
         }
         Command::Install(options) => system::run(install::run(options)),
         Command::Restore(options) => system::run(restore::run(options)),

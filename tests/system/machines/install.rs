@@ -229,4 +229,16 @@ fn wrong_machines_get_their_cause_and_stay_unchanged() {
     );
     fleet.install("node-3");
     fleet.wait_until_well(3);
+
+    run(fleet.on("node-1"), &format!("{} pref 1", rule("add")));
+    fleet.awaits(
+        &format!("ssh root@node-1 {CHECK}"),
+        "although both answer over HTTP",
+    );
+    fleet.types("sed -i s/tokens/tokns/ example/cluster.toml");
+    fleet.types("mesonctl --timeout 1 cluster prepare example");
+    fleet.refuses(
+        &second.replace("install", "install --dry-run"),
+        "unknown field `tokns`",
+    );
 }

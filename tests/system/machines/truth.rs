@@ -26,14 +26,14 @@ fn node_without_the_store_writes_nothing_and_serves_all() {
     );
     fleet.awaits(&health(2), LACKS);
     fleet.awaits(&health(1), "mount or restore the store");
-    fleet.refuses(CHECK, "it has no file store.json");
+    fleet.refuses(CHECK, "it has lost its content or its mount");
 
     // A rebuilt node does not remember the store.
     run(
         fleet.on("node-1"),
         "systemctl stop mesond; rm -r /var/lib/meson/data/*",
     );
-    let check = fleet.refuses(CHECK, "it has no file store.json");
+    let check = fleet.refuses(CHECK, "it has lost its content or its mount");
     assert!(
         check.contains("ok       start: the node has no data, and copies"),
         "{check}"
@@ -85,6 +85,13 @@ fn changed_settings_are_named_until_all_nodes_have_them() {
     );
     fleet.types("sed -i s,/shared/store,/shared/new, example/cluster.toml");
     let [change] = blocks("nodes.md", "Change a setting");
+    let (prepare, install) = change.split_once('\n').unwrap();
+    let install = install.lines().next().unwrap();
+    fleet.types(prepare);
+    fleet.refuses(install, "there is no folder /shared/new");
+    run(fleet.on("node-1"), "mkdir /shared/new");
+    fleet.refuses(install, "it is not the store of the cluster");
+    let change = change.replace("install -", "install --new-store -");
     let (first, rest) = change.split_at(change.match_indices("ssh").nth(1).unwrap().0);
     let printed = fleet.types(first);
     let runs = "`retention.runs` differs: nodes 2, 3 have 90d, and node 1 has 30d";

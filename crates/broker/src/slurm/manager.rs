@@ -135,7 +135,7 @@ pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
             }
         }
         Err(error) => problems.push(format!(
-            "{error}; check `partition`, `reservation` and `scontrol ping`"
+            "{error}; check `partition`, `reservation` and `scontrol ping`, and that this machine has the munge key of Slurm"
         )),
     }
     problems

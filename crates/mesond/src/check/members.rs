@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
+use std::time::Duration;
 
 use meson_engine::Coordinators;
 use meson_engine::bootstrap::Forecast;
 use meson_engine::settings::differences;
-use meson_protocol::api::SettingsView;
+use meson_protocol::api::{ClusterView, SettingsView};
+use tokio::time::sleep;
 
 use super::report::{Report, warn};
 use crate::certificates::Certificates;
@@ -21,6 +23,7 @@ const CLOCK_WARNING_SECONDS: u64 = 5;
 const CLOCK_PROBLEM_SECONDS: u64 = 60;
 /// Rounds of questions, until a member that answers over HTTP counts as unreachable.
 const ROUNDS: usize = 4;
+const ROUND_PAUSE: Duration = Duration::from_millis(750);
 
 /// What the other members have answered.
 #[derive(Default)]
@@ -31,7 +34,7 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// Reports strangers, clocks and settings.
+    /// Reports strangers, clocks, blocked ports and settings.
     pub(super) async fn ask(config: &Config, nodes: &Nodes, report: &mut Report) -> Self {
         let (presence, mut view) = (nodes.presence().await, None);
         for (node, presence) in presence.iter().filter(|(node, _)| **node != nodes.own) {
@@ -52,6 +55,7 @@ impl Members {
                 }
             }
         }
+        report_blocked_links(nodes, &running(&presence), report).await;
         for node in running(&presence) {
             if view.is_none() {
                 view = nodes
@@ -138,7 +142,7 @@ impl Members {
             if blocked.is_none() || rounds.next().is_none() {
                 break (forecast, blocked);
             }
-            tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+            sleep(ROUND_PAUSE).await;
         };
         member.leave().await;
         // The members refuse a node until it is added.
@@ -150,5 +154,38 @@ impl Members {
                 link.problem.unwrap_or_default()
             ),
         }
+    }
+}
+
+/// Reports connections from and to this node that fail although both ends answer over HTTP.
+async fn report_blocked_links(nodes: &Nodes, running: &[u64], report: &mut Report) {
+    let mut blocked = Vec::new();
+    // A node that has just started needs a moment.
+    for round in (0..ROUNDS).take_while(|_| running.contains(&nodes.own)) {
+        if round > 0 {
+            sleep(ROUND_PAUSE).await;
+        }
+        blocked.clear();
+        for from in running {
+            let view = nodes.get::<ClusterView>(*from, "/v1/cluster").await;
+            for to in view.into_iter().flat_map(|it| it.nodes) {
+                let counts = running.contains(&to.id) && [*from, to.id].contains(&nodes.own);
+                if let Some(cause) = to
+                    .problem
+                    .filter(|_| counts && to.rtt_ms.is_none() && to.id != *from)
+                {
+                    blocked.push(format!(
+                        "node {from} cannot connect to node {}, although both answer over HTTP: {cause}; open the UDP port of both, in both directions",
+                        to.id
+                    ));
+                }
+            }
+        }
+        if blocked.is_empty() {
+            return;
+        }
+    }
+    if !blocked.is_empty() {
+        report.part("connections", blocked);
     }
 }

@@ -28,6 +28,7 @@ use crate::notifier::Targets;
 use crate::{pools, store, topology, traces};
 
 /// Prints one line for each part, and what stops without each part of the cluster. `trial` is the time for a step in each pool.
+/// With `same_stores`, a store that would replace one of the cluster is a problem.
 ///
 /// # Errors
 /// The configuration is invalid, or a part has a problem.
@@ -35,6 +36,7 @@ pub(crate) async fn run(
     path: &Path,
     node: Option<u64>,
     trial: Option<Duration>,
+    same_stores: bool,
 ) -> anyhow::Result<()> {
     let mut config = Config::read(path, node)?;
     let mut report = Report::default();
@@ -52,7 +54,7 @@ pub(crate) async fn run(
             )],
         ),
         Ok(stores) => {
-            check_stores(&config, &stores, &members, &mut report).await;
+            check_stores(&config, &stores, &members, same_stores, &mut report).await;
             skip_unreachable_pools(&mut config);
             match pools::brokers(&config, &stores).await {
                 Err(error) => report.part("pools", vec![error.to_string()]),
@@ -126,7 +128,13 @@ fn check_files(config: &Config, report: &mut Report) {
     }
 }
 
-async fn check_stores(config: &Config, stores: &Stores, members: &Members, report: &mut Report) {
+async fn check_stores(
+    config: &Config,
+    stores: &Stores,
+    members: &Members,
+    same_stores: bool,
+    report: &mut Report,
+) {
     let claim = match Claim::new(config, stores.clone()) {
         Ok(claim) => claim,
         Err(error) => return report.part("store", vec![format!("{error:#}")]),
@@ -136,7 +144,14 @@ async fn check_stores(config: &Config, stores: &Stores, members: &Members, repor
         report.part("start", vec![format!("{error:#}")]);
     }
     for store in stores.all() {
-        let problem = store_problem(store, &claim, members, matches!(founds, Ok(true))).await;
+        let problem = store_problem(
+            store,
+            &claim,
+            members,
+            matches!(founds, Ok(true)),
+            same_stores,
+        )
+        .await;
         report.part(&store.name(), Vec::from_iter(problem));
     }
     let missing = topology::missing_places(config, stores);
@@ -163,9 +178,14 @@ async fn store_problem(
     claim: &Claim,
     members: &Members,
     founds: bool,
+    same_stores: bool,
 ) -> Option<String> {
     // It comes first, so that nothing is written to a wrong place. The next lines report a store that does not respond.
-    let identity = tokio::time::timeout(store::CHECK_TIMEOUT, refusal(store, claim, members)).await;
+    let identity = tokio::time::timeout(
+        store::CHECK_TIMEOUT,
+        refusal(store, claim, members, same_stores),
+    )
+    .await;
     if let Ok(Ok(Some(problem))) = identity {
         return Some(problem);
     }
@@ -189,6 +209,7 @@ async fn refusal(
     store: &Store,
     claim: &Claim,
     members: &Members,
+    same_stores: bool,
 ) -> anyhow::Result<Option<String>> {
     let all = members
         .view
@@ -210,6 +231,9 @@ async fn refusal(
     let verdict = findings.judge();
     Ok(match verdict.gate {
         Gate::Closed(problem) if verdict.sight == Sight::Lacks => Some(problem),
+        _ if same_stores && findings.known.is_some() && !matches!(verdict.sight, Sight::Uses(_)) => Some(
+            "it is not the store of the cluster, whose logs and files would be out of reach; correct `url`; to change to it anyway, add --new-store to `mesond install`".to_owned(),
+        ),
         // The first node with a new store must be able to restart.
         Gate::Closed(problem) => {
             warn(&store.name(), &problem);

@@ -199,15 +199,7 @@ impl Config {
             path: path.to_owned(),
             reason,
         })?;
-        let invalid = |reason: String| ConfigError::Parse {
-            path: path.to_owned(),
-            reason,
-        };
-        for OldKey { line, old, new } in renamed::find(&text).map_err(invalid)? {
-            tracing::warn!(file = %path.display(), line, old, new, "configuration key has a new name");
-        }
-        let mut config: Self =
-            toml::from_str(&text).map_err(|error| invalid(syntax::describe(&text, &error)))?;
+        let mut config = Self::parse(path, &text)?;
         let folder = path.parent().unwrap_or(Path::new("."));
         if let Some(node) = node {
             config.node.id = node;
@@ -221,6 +213,18 @@ impl Config {
                 problem,
             })?;
         Ok(config)
+    }
+
+    /// Checks only the keys and the types, so it needs no other file. Errors name `path`.
+    pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
+        let invalid = |reason: String| ConfigError::Parse {
+            path: path.to_owned(),
+            reason,
+        };
+        for OldKey { line, old, new } in renamed::find(text).map_err(invalid)? {
+            tracing::warn!(file = %path.display(), line, old, new, "configuration key has a new name");
+        }
+        toml::from_str(text).map_err(|error| invalid(syntax::describe(text, &error)))
     }
 
     /// Makes paths absolute, and fills in values from the `[[cluster.member]]` of this node.

@@ -13,8 +13,13 @@ use super::layout::Layout;
 use super::refusal;
 use crate::nodes::is_listening;
 
-/// With `is_first`, this machine has no coordinator yet.
-pub(super) async fn create(host: &Host, layout: &Layout, is_first: bool) -> anyhow::Result<()> {
+/// With `is_first`, this machine has no coordinator yet. Otherwise only `has_new_store` lets it create the folder of a store.
+pub(super) async fn create(
+    host: &Host,
+    layout: &Layout,
+    is_first: bool,
+    has_new_store: bool,
+) -> anyhow::Result<()> {
     let listening = join_all(layout.others.iter().map(|it| is_listening(it))).await;
     let peer = layout
         .others
@@ -32,6 +37,11 @@ pub(super) async fn create(host: &Host, layout: &Layout, is_first: bool) -> anyh
         if let Some((peer, _)) = peer.filter(|_| !is_filled) {
             return Err(refusal(format!(
                 "the node at {peer} runs, but this machine does not see its folder {shown}; mount the folder that the coordinators share"
+            )));
+        }
+        if is_store && !is_first && !has_new_store && !host.as_user(|| folder.exists())? {
+            return Err(refusal(format!(
+                "there is no folder {shown}; mount it, or correct `url`; for a new store, add --new-store"
             )));
         }
         if folder.ancestors().find(|it| it.exists()) == Some(Path::new("/")) {

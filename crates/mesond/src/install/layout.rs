@@ -1,10 +1,12 @@
-//! Reads the paths and the members in a configuration. The whole file can only be read when its user and its keys exist.
+//! The paths and the members in a configuration. Its values can only be checked when its user and its keys exist.
 
 use std::path::PathBuf;
 
-use toml::{Table, Value};
+use meson_artifacts::StoreConfig;
+use meson_protocol::machine_file::CONFIGURATION;
 
 use super::installed;
+use crate::config::{AnyPool, Config, ConfigError};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Layout {
@@ -18,63 +20,47 @@ pub(super) struct Layout {
     pub(super) others: Vec<String>,
 }
 
-fn text<'v>(table: &'v Value, key: &str) -> Option<&'v str> {
-    table.get(key)?.as_str()
-}
-
-fn list(value: Option<&Value>) -> &[Value] {
-    value.and_then(Value::as_array).map_or(&[], Vec::as_slice)
-}
-
 impl Layout {
-    pub(super) fn of(configuration: &str, node: u64) -> Result<Self, String> {
-        let file = configuration
-            .parse::<Table>()
-            .map_err(|error| format!("invalid configuration: {}", error.message()))?;
-        let data = file
-            .get("node")
-            .and_then(|it| text(it, "data"))
-            .ok_or("the configuration has no `data` in [node]")?;
-        let members = list(file.get("cluster").and_then(|it| it.get("member")));
-        let is_own =
-            |member: &&Value| member.get("id").and_then(Value::as_integer) == node.try_into().ok();
+    pub(super) fn of(configuration: &str, node: u64) -> Result<Self, ConfigError> {
+        let config = Config::parse(CONFIGURATION.as_ref(), configuration)?;
+        let members = config.cluster.as_ref().map_or(&[][..], |it| &it.members);
         let region = members
             .iter()
-            .find(is_own)
-            .and_then(|it| text(it, "region"))
-            .unwrap_or("local");
-        let folder =
-            |store: &Value| Some(PathBuf::from(text(store, "url")?.strip_prefix("file://")?));
-        let default = file.get("store");
-        let regional = default
-            .and_then(Value::as_table)
-            .into_iter()
-            .flat_map(Table::values);
-        let near = default
-            .and_then(|it| it.get(region))
-            .or(default)
-            .and_then(folder);
-        let pools = list(file.get("pool"))
-            .iter()
-            .filter(|it| text(it, "region").is_none_or(|it| it == region));
-        let spools = Vec::from_iter(pools.filter_map(|it| text(it, "spool")).map(installed));
-        let data = installed(&data.replace("{node}", &node.to_string()));
-        let others = members
-            .iter()
-            .filter(|it| !is_own(it))
-            .filter_map(|it| text(it, "http"));
+            .find(|it| it.id == node)
+            .map_or("", |it| &it.region);
+        let folder = |store: &StoreConfig| store.url.strip_prefix("file://").map(PathBuf::from);
+        let near = folder(
+            config
+                .store
+                .regional
+                .get(region)
+                .unwrap_or(&config.store.default),
+        );
+        let spools = Vec::from_iter(config.pools.iter().filter_map(|pool| match pool {
+            AnyPool::Slurm(it) if it.region.is_empty() || it.region == region => {
+                Some(installed(&it.spool))
+            }
+            _ => None,
+        }));
+        let data = installed(
+            config
+                .node
+                .data
+                .to_string_lossy()
+                .replace("{node}", &node.to_string()),
+        );
         Ok(Self {
-            stores: default
-                .into_iter()
-                .chain(regional)
-                .filter_map(folder)
-                .collect(),
+            stores: config.store.all().filter_map(folder).collect(),
             mounts: [data.clone()]
                 .into_iter()
                 .chain(near)
                 .chain(spools.clone())
                 .collect(),
-            others: others.map(str::to_owned).collect(),
+            others: members
+                .iter()
+                .filter(|it| it.id != node)
+                .map(|it| it.http.clone())
+                .collect(),
             spools,
             data,
         })

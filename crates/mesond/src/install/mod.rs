@@ -42,13 +42,16 @@ pub(crate) struct Options {
     /// Accept a host name that does not lead to an address of this machine, as behind a NAT.
     #[arg(long)]
     trust_host: bool,
+    /// Accept a store that is not that of the cluster. If it replaces one, the earlier logs and files cannot be read any more.
+    #[arg(long)]
+    new_store: bool,
 }
 
 fn refusal(problem: impl std::fmt::Display) -> anyhow::Error {
     ConfigError::Argument(format!("cannot install the coordinator: {problem}")).into()
 }
 
-fn installed(name: &str) -> PathBuf {
+fn installed(name: impl AsRef<Path>) -> PathBuf {
     Path::new(FOLDER).join(name)
 }
 
@@ -95,10 +98,21 @@ fn read(path: &Path) -> anyhow::Result<MachineFile> {
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let file = read(&options.file)?;
-    let layout = Layout::of(&file.files[CONFIGURATION], file.node).map_err(refusal)?;
+    let layout = Layout::of(&file.files[CONFIGURATION], file.node);
+    let layout = layout.map_err(|error| {
+        refusal(format!(
+            "{error}; correct it, and repeat `mesonctl cluster prepare`"
+        ))
+    })?;
     guards::check(&file, &layout, &options)?;
     let mut host = Host::new(options.dry_run, &file.user)?;
-    folders::create(&host, &layout, !installed(CONFIGURATION).exists()).await?;
+    folders::create(
+        &host,
+        &layout,
+        !installed(CONFIGURATION).exists(),
+        options.new_store,
+    )
+    .await?;
     let program = host.program()?;
 
     let tried = try_files(&mut host, &file, &program, &options).await;
@@ -156,7 +170,9 @@ async fn try_files(
     check
         .args(["check", "--node", &file.node.to_string(), "--config"])
         .arg(&next);
-    let checked = check.status();
+    let checked = check
+        .args((!options.new_store).then_some("--same-stores"))
+        .status();
     std::fs::remove_file(&next)?;
     if !checked.context("cannot run `mesond check`")?.success() {
         return Err(refusal(

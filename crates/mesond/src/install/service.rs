@@ -168,7 +168,7 @@ async fn explain(
             .filter_map(|(node, it)| Some(format!("node {node}: {}", it?))),
     );
     Err(refusal(format!(
-        "the node runs, but is not ready; it continues by itself when you have mended the cause\n  node {own}: {obstacle}\n  {}",
+        "the node runs, but is not ready; if nodes do not answer each other, open their UDP port; it then continues by itself\n  node {own}: {obstacle}\n  {}",
         causes.join("\n  ")
     )))
 }

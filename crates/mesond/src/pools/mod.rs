@@ -42,7 +42,11 @@ pub(crate) async fn brokers(config: &Config, stores: &Stores) -> Result<Brokers,
                     }
                     let commands = Slurm::new(pool.commands());
                     let checked = commands.check().await;
-                    checked.map_err(|error| wrong(error.to_string()))?;
+                    checked.map_err(|error| {
+                        wrong(format!(
+                            "{error}; a coordinator needs Slurm's commands and its slurm.conf"
+                        ))
+                    })?;
                 }
                 pools.push(Arc::new(slurm_pool(pool, config)?));
             }

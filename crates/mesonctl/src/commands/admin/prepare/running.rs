@@ -15,6 +15,8 @@ use crate::commands::access::tokens::{OFFLINE_LIFETIME, from_secret};
 use crate::failure::Failure;
 
 const SHAPE: &str = "/v1/cluster/shape";
+const REMOVED: &str =
+    "note: no file was changed; if you have removed a node, delete its member in cluster.toml";
 /// The time in which a running cluster answers.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
@@ -121,9 +123,11 @@ impl Context {
                 places: None,
             };
             let path = format!("{SHAPE}?dry_run={}", outcome.dry_run);
-            let plan: ShapePlan = Client::new(&target, timeout)?
+            let client = Client::new(&target, timeout)?;
+            let plan: ShapePlan = client
                 .put_json(&path, &shape)
-                .await?;
+                .await
+                .map_err(|it| it.and(REMOVED))?;
             outcome.steps.extend(steps);
             outcome.notes.extend(plan.warnings);
         }
