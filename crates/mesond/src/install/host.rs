@@ -11,6 +11,8 @@ use nix::unistd::{Uid, User, seteuid};
 
 use super::refusal;
 
+/// That of a unit: <https://www.freedesktop.org/software/systemd/man/latest/systemd.exec.html#%24PATH>
+pub(super) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Shared folders and Slurm know a user by its number, so all machines must choose the same one.
 const UID: u32 = 7070;
 /// The place for a program that the user cannot reach.
@@ -60,7 +62,7 @@ impl Host {
         }
         if host.begins(&format!("create the user {name} with the number {UID}")) {
             let mut add = Command::new("useradd");
-            add.env("PATH", super::service::PATH).args([
+            add.env("PATH", PATH).args([
                 "--user-group",
                 "--create-home",
                 "--uid",
@@ -85,7 +87,7 @@ impl Host {
         let mut command = Command::new("setpriv");
         command
             .env_clear()
-            .env("PATH", super::service::PATH)
+            .env("PATH", PATH)
             .current_dir("/")
             .stdin(Stdio::null());
         if let Some(user) = &self.user {

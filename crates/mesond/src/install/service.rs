@@ -16,8 +16,6 @@ use crate::config::Config;
 use crate::nodes::{Nodes, running};
 
 pub(super) const UNIT_FILE: &str = "/etc/systemd/system/mesond.service";
-/// That of a unit: <https://www.freedesktop.org/software/systemd/man/latest/systemd.exec.html#%24PATH>
-pub(super) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const SHIPPED: &str = include_str!("../../../../cluster-config/systemd/mesond.service");
 const LOG: &str = "read `journalctl -u mesond`";
 /// The time for a node to become ready, while all that it needs is running.
