@@ -206,6 +206,7 @@ impl Newcomer<'_> {
     }
 
     /// Returns what [`Self::decide`] would do now without data, and changes nothing.
+    #[boxed]
     pub async fn forecast(&self) -> Forecast {
         let Answers {
             answers, errors, ..
