@@ -43,19 +43,21 @@ impl StoreConfig {
         self
     }
 
-    /// Returns whether both have the same objects. Two servers can have buckets with the same name.
+    /// Returns whether both have the same objects.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        let server = |config: &Self| {
-            let names = ["endpoint", "account_name", "base_url"];
-            let options = config
-                .options
-                .iter()
-                .filter(|(name, _)| names.iter().any(|it| name.contains(it)));
-            Vec::from_iter(options.map(|(_, value)| value.trim_end_matches('/').to_owned()))
-        };
-        self.url.trim_end_matches('/') == other.url.trim_end_matches('/')
-            && server(self) == server(other)
+        self.place() == other.place()
+    }
+
+    /// Returns the URL with its server, because two servers can have buckets with the same name.
+    pub(crate) fn place(&self) -> String {
+        let names = ["endpoint", "account_name", "base_url"];
+        let options = self.options.iter();
+        let servers = options.filter(|(name, _)| names.iter().any(|it| name.contains(it)));
+        // A password may come before the host.
+        let servers = servers.filter_map(|(_, it)| it.trim_end_matches('/').rsplit('@').next());
+        let url = std::iter::once(self.url.trim_end_matches('/'));
+        Vec::from_iter(url.chain(servers)).join(" at ")
     }
 
     /// Returns the URL without a user and a password.
@@ -109,6 +111,13 @@ impl fmt::Debug for StoreConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn place_has_the_server_and_no_password() {
+        let at = |server| StoreConfig::new("s3://meson/").option("endpoint", server);
+        assert_eq!(at("https://ann:hunter2@eu/").place(), "s3://meson at eu");
+        assert!(!at("https://eu").is_same(&at("https://us")));
+    }
 
     #[test]
     fn debug_output_hides_option_values() {

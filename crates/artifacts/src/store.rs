@@ -27,6 +27,7 @@ const STREAM_BLOCK_BYTES: u64 = 4 << 20;
 #[derive(Clone)]
 pub struct BlobStore {
     pub(crate) backend: Arc<Backend>,
+    place: Arc<str>,
     /// The [area](crate::areas) to read and write. Empty: the common area.
     pub(crate) area: String,
     pub(crate) lists: Arc<RecentLists>,
@@ -45,6 +46,7 @@ impl BlobStore {
     pub(crate) fn open_with(config: &StoreConfig, is_lazy: bool) -> Result<Self, Error> {
         Ok(Self {
             backend: Arc::new(Backend::open(config, is_lazy)?),
+            place: config.place().into(),
             area: String::new(),
             lists: Arc::default(),
         })
@@ -104,6 +106,12 @@ impl BlobStore {
     #[must_use]
     pub fn url(&self) -> &str {
         &self.backend.url
+    }
+
+    /// Returns the URL with its server. It differs for two buckets with the same name.
+    #[must_use]
+    pub fn place(&self) -> &str {
+        &self.place
     }
 
     /// Returns the certificate authorities of the store in PEM. `None`: it uses those of the system.

@@ -338,7 +338,7 @@ pub(crate) async fn take(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
         let name = store.name();
         let last = store.blobs.marker().await.unwrap_or_default();
         let marker = claim.marker(store, BTreeMap::new(), last.as_ref());
-        let known = KnownStore::find(&claim.notes.stores, &store.section(), store.blobs.url());
+        let known = KnownStore::find(&claim.notes.stores, &store.section(), store.blobs.place());
         let take = async {
             store.blobs.replace_marker(&marker).await?;
             // With the id of the cluster's store, a folder that only this node sees would pass for it.

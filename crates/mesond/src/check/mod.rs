@@ -216,7 +216,7 @@ async fn refusal(
         .as_ref()
         .map_or(&claim.notes.stores, |it| &it.stores);
     let (url, others) = (
-        store.blobs.url(),
+        store.blobs.place(),
         members.view.iter().flat_map(|it| it.nodes.iter().skip(1)),
     );
     let findings = Findings {

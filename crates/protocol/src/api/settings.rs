@@ -31,7 +31,7 @@ pub struct NodeSettings {
 pub struct KnownStore {
     /// The id in its file `store.json`.
     pub id: String,
-    /// By node number: the URL at which that node has last found it.
+    /// By node number: the URL at which that node has last found it, with the server of a bucket.
     pub urls: BTreeMap<String, String>,
     /// The ids of the stores that this section had earlier.
     pub former: BTreeSet<String>,

@@ -114,7 +114,7 @@ async fn look(
 ) -> Result<bool, String> {
     let (section, url, own) = (
         store.section(),
-        store.blobs.url(),
+        store.blobs.place(),
         node.consensus().node_id(),
     );
     let known = KnownStore::find(all, &section, url);
@@ -123,7 +123,7 @@ async fn look(
         url,
         known,
         id: ask(store.blobs.id()).await?,
-        had_marker: marked.any(|it| it == (&section, &url.to_owned())),
+        had_marker: marked.any(|it| *it.0 == section && it.1 == store.blobs.url()),
         version: node.peer_table().version(),
         ..Findings::default()
     };
