@@ -9,7 +9,7 @@ const SYSTEM_TESTS: &str = "meson-tests";
 const CHAOS: &str = "meson-chaos";
 
 /// The tests that read the manual, each as a package and the start of their names.
-const READERS_OF_DOCUMENTS: [(&str, &str); 7] = [
+const READERS_OF_DOCUMENTS: [(&str, &str); 10] = [
     ("meson-api", ""),
     ("meson-dsl", ""),
     ("mesonctl", ""),
@@ -17,6 +17,10 @@ const READERS_OF_DOCUMENTS: [(&str, &str); 7] = [
     (CHAOS, "combinations::"),
     (SYSTEM_TESTS, "documents::"),
     (SYSTEM_TESTS, "operations::disasters::"),
+    // The first module reads it for the other two.
+    (SYSTEM_TESTS, "machines::fleet::"),
+    (SYSTEM_TESTS, "machines::install::"),
+    (SYSTEM_TESTS, "machines::truth::"),
 ];
 const PYTHON_READERS_OF_DOCUMENTS: [&str; 2] = ["tests/test_patience.py", "tests/test_wheels.py"];
 
