@@ -58,6 +58,11 @@ pub const FORMAT: u16 = 1;
 /// Maximum number of slots of a limit. One stored value contains all holders.
 pub const MAX_SLOTS: u32 = 1_000;
 
+/// The variable of a Python step, and the argument of a dynamic call, with the values that its workflow uses again.
+///
+/// It only decides about a warning, and changes with the code after the step. So no key contains it.
+pub const USED_AGAIN: &str = "MESON_USED_AGAIN";
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Definition {
     pub format: u16,

@@ -20,7 +20,7 @@ use super::record::RunHeader;
 use super::records::Records;
 use super::result::{ResultKey, digest};
 use super::scope::Scope;
-use crate::definition::{Cache, Command, Step, StepKind};
+use crate::definition::{Cache, Command, Step, StepKind, USED_AGAIN};
 use crate::expression::{ArtifactRef, EvalError};
 use crate::ids::Instance;
 
@@ -139,7 +139,9 @@ impl Resolver<'_> {
             }
         }
         for (name, text) in &self.texts(&step.env)? {
-            add(format!("variable {name}"), digest(text));
+            if name != USED_AGAIN {
+                add(format!("variable {name}"), digest(text));
+            }
         }
         for (name, secret) in &step.secrets {
             add(format!("variable {name}"), digest(&("secret", secret)));

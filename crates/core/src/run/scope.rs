@@ -12,7 +12,7 @@ use super::plan::{Plan, common_loops, is_round};
 use super::record::{GroupProgress, ItemsList, Record, RunHeader, StepState};
 use super::records::Records;
 use super::state::{State, header};
-use crate::definition::{CALL, Carried, Items, NodeKind, Step};
+use crate::definition::{CALL, Carried, Items, NodeKind, Step, USED_AGAIN};
 use crate::expression::{Compiled, EvalError, Reference};
 use crate::ids::{Instance, IterPath, NodeId};
 
@@ -427,7 +427,10 @@ impl<'a> Scope<'a> {
     pub(super) fn labels(&self) -> Result<Vec<(String, Value)>, EvalError> {
         let items = self.items()?;
         Ok(match items.is_empty().then(|| self.arguments()).flatten() {
-            Some(Value::Object(arguments)) => arguments.into_iter().collect(),
+            Some(Value::Object(arguments)) => arguments
+                .into_iter()
+                .filter(|it| it.0 != USED_AGAIN)
+                .collect(),
             _ => items,
         })
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::definition::{
-    Command, Definition, IN_IMAGE, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind,
+    Command, Definition, IN_IMAGE, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind, USED_AGAIN,
 };
 use crate::expression::EvalError;
 use crate::run::batches;
@@ -68,10 +68,12 @@ fn workflow_digest(workflow: &Definition, header: &RunHeader, has_code: bool) ->
             key.add_code(workflow, step, header, has_code);
             let kind = Some(&step.kind).filter(|it| !matches!(it, StepKind::Workflow { .. }));
             let settings = (&step.secrets, step.gang.tasks, &step.search);
+            let mut templates = step.templates();
+            templates.retain(|it| it.0.strip_prefix("env.") != Some(USED_AGAIN));
             digest(&(
                 &step.name,
                 kind,
-                step.templates(),
+                templates,
                 settings,
                 key.code,
                 key.variables,
@@ -125,7 +127,7 @@ impl Key {
         }
         for (name, text) in resolver.texts(&step.env)? {
             // An image counts as code.
-            if name != IN_IMAGE {
+            if name != IN_IMAGE && name != USED_AGAIN {
                 key.inputs.insert(format!("variable {name}"), digest(&text));
             }
         }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use meson_artifacts::External;
-use meson_core::definition::PYTHON_ENVIRONMENT;
+use meson_core::definition::{PYTHON_ENVIRONMENT, USED_AGAIN};
 use meson_core::resources::Resources;
 use meson_protocol::task::TaskPayload;
 use nix::unistd::Uid;
@@ -63,7 +63,9 @@ impl Reuse {
         }
         let code = (&payload.bundle, &spec.kind);
         let packages = spec.inputs.get(PYTHON_ENVIRONMENT);
-        let settings = (&spec.env, spec.params.digest(), &spec.resources, packages);
+        let mut env = spec.env.clone();
+        env.remove(USED_AGAIN);
+        let settings = (&env, spec.params.digest(), &spec.resources, packages);
         // A path on shared storage stays the same when its content changes.
         let mut external = spec.artifacts();
         external.retain(|it| it.name.ends_with(External::ENDING));
