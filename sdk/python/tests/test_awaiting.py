@@ -344,8 +344,8 @@ def test_approval_times_out_and_later_runs_name_the_race(flow):
 @pytest.mark.parametrize(
     ("in_step", "in_function", "word"),
     [
-        ("value.append(1); return value", "rows = []; use(rows)", "ignores the result"),
-        ("return next(value)", "use(iter([1, 2]))", "argument `value`"),
+        ("value.append(1); return value", "rows = []; use(rows); print(rows)", "pass its result on"),
+        ("return next(value)", "rows = iter([1, 2]); use(rows), use(rows)", "argument `value`"),
         ("return settings()", "settings()['dry'] = True; use(0)", "`settings`"),
         ("return MODE.get()", "MODE.set(1); use(0)", "`MODE`"),
         ("HITS.hit()", "use(0); print(HITS.count)", "`HITS`"),

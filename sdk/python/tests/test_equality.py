@@ -230,4 +230,9 @@ def test_sdk_and_language_give_the_same_definition(
         # The language has no types for items.
         if "declared" in parameter:
             assert [*parameter.pop("declared")["form"]] == [parameter["type"]] == ["list"]
+    for node in definition["nodes"]:
+        # Only a workflow in Python warns about changed arguments.
+        step = node["kind"].get("step", {})
+        if step.get("env", {}).pop("MESON_USED_AGAIN", None) and not step["env"]:
+            del step["env"]
     assert canonical(definition) == canonical(json.loads(checked.stdout)["definition"])

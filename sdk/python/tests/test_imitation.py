@@ -136,7 +136,7 @@ def test_lost_change_of_an_argument_gives_a_warning():
     import pandas
 
     def run(value, action):
-        local(lambda: step(lambda data: action(data))(value))
+        local(lambda: [step(lambda data: action(data))(value), step(lambda data: None)(value)][1])
 
     for value, change in [
         ({"train": [float("nan")]}, lambda it: it["train"].append(1)),
@@ -150,4 +150,3 @@ def test_lost_change_of_an_argument_gives_a_warning():
         with pytest.warns(UserWarning, match="changes its argument `data` and does not return it"):
             run(value, change)
         run(value, print)
-    run([1], lambda it: (it.pop(), it))

@@ -14,7 +14,7 @@ import sys
 import time
 
 from . import MesonError
-from ._runtime.functions import Function
+from ._runtime.functions import USED_AGAIN, Function
 from ._runtime.sitecustomize import write_reason
 from .values import Values, of_step, writer
 
@@ -72,7 +72,7 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
         before_call()
     # The iterations of a loop in a graph do the same.
     is_watched = function.is_exact or not os.environ.get("MESON_ITERATION", "").strip("0-")
-    lost_changes = function.watch(arguments if is_watched else {}, positional, named)
+    lost_changes = function.watch(arguments if is_watched else {}, positional, named, os.environ.get(USED_AGAIN, ""))
     result = function.call(positional, named, os.environ.get("MESON_START") == "warm")
     if warning := lost_changes(result):
         _warn(warning)

@@ -117,6 +117,9 @@ class Call(Source):
         # The step of the trials, if this step returns the best one.
         self.best_of: Call | None = None
         self.outputs: tuple[str, ...] = step.outputs
+        # The parts of arguments that the workflow uses after this step, and its own reads. See `checks.used_again`.
+        self.used_again: dict[tuple[str, tuple[Any, ...], str], str] = {}
+        self.later_reads: list[tuple[str, tuple[Any, ...], int]] = []
         self._loops = _loops()
         # The blocks around it.
         self.blocks = list(_flow())

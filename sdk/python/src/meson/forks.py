@@ -127,7 +127,7 @@ class Template:
             # Each attempt with a list or an object among its arguments needs it.
             __import__("meson._runtime.mutation")
             # Each attempt reads these. The observer then reports them with one write.
-            for name in ("VALUES", "ITERATION", "START", "GANG_RANK", "OUTPUT", "SANDBOX"):
+            for name in ("VALUES", "ITERATION", "START", "GANG_RANK", "OUTPUT", "SANDBOX", "USED_AGAIN"):
                 os.environ.get(f"MESON_{name}")
         with self._watcher as watcher:
             for index, (module, *names) in enumerate(imports):

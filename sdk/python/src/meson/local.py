@@ -14,6 +14,7 @@ from datetime import datetime, timezone
 
 from . import MesonError
 from ._graph import declarations, edges, parameters
+from ._graph.checks import used_again
 from ._local import differences, halving
 from ._local.attempts import Attempts
 from ._local.scope import ROUND, WORKFLOW, Known, part_of, resolve, text
@@ -371,7 +372,7 @@ class _Local:
         function = Function(step.__name__, target.value if target else step, {"value": step.returns_value, **call.options})
         # A step on an agent has its own copy of each file.
         given = function.read(self._copied(arguments))
-        lost_changes = function.watch(arguments, *given)
+        lost_changes = function.watch(arguments, *given, used_again.text(call))
 
         def outputs(result: object) -> dict[str, Any]:
             self._warnings += filter(None, [lost_changes(result)])

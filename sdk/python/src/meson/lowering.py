@@ -9,10 +9,11 @@ import re
 
 from ._graph import batch_steps, edges, inheritance, limits
 from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, flat, free_name, name_calls
-from ._runtime.functions import Function
+from ._graph.checks import used_again
+from ._runtime.functions import USED_AGAIN, Function
 from ._values.objects import DEFAULT
 from .placeholders import RESERVED, Placeholder, Source, expression, has_placeholder, keys_of, source_of
-from ._graph.templates import fitting_expression, template, with_templates
+from ._graph.templates import fitting_expression, literal, template, with_templates
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -162,6 +163,8 @@ class _Lowering:
         arguments = dict(call.arguments)
         if not call.is_program:
             fields["kind"] = {"command": {"argv": compiler.argv(call)}}
+            if call.used_again:
+                fields["env"] = {**fields.get("env", {}), USED_AGAIN: literal(used_again.text(call))}
             arguments = {name: value for name, value in arguments.items() if not self._finds(name, value)}
             for name, value in Function(step.__name__, step, call.options).optional.items():
                 # Without an input, the function would get the parameter or loop variable with the same name.

@@ -11,9 +11,11 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from datetime import datetime
+from types import CodeType
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from .. import MesonError
+from .._graph.checks.later_reads import Position, is_plain
 from .._runtime import context
 from .._runtime.functions import completed, is_async, unwrapped
 from .._values.forms import LISTS, OBJECT, is_file
@@ -58,6 +60,9 @@ class Caller(ABC):
         self._outer_loop = asyncio._get_running_loop()
         self._thread = os.getpid(), threading.get_ident()
         self._calls: list[Pending] = []
+        # The code of the function, and what its call has returned: the coroutine of an async one.
+        self._code: CodeType | None = None
+        self._main: object = None
 
     @abstractmethod
     def refuse(self, message: str) -> NoReturn:
@@ -108,7 +113,7 @@ class Caller(ABC):
         """Calls the function, and waits for its calls. Returns its result as JSON; a graph needs it inexact."""
         thread, is_nested = self._thread[1], self._thread[1] in context.callers
         function = workflow.__wrapped__
-        self._state = State(function, self.warn)
+        self._state, self._code = State(function, self.warn), getattr(unwrapped(function)[-1], "__code__", None)
         context.callers[thread], around = self, context.in_local_step.set(False)
         try:
             try:
@@ -141,7 +146,8 @@ class Caller(ABC):
             return completed(function(*positional, **named))
         with tasks.loops_from(lambda: self._new_loop() if self._is_own_thread() and context.caller() is self else None):
             try:
-                result = self._complete(function(*positional, **named))
+                self._main = function(*positional, **named)
+                result = self._complete(self._main)
             finally:
                 left = [it for it in self.unstarted if inspect.getcoroutinestate(it) == inspect.CORO_CREATED]
                 for coroutine in left:
@@ -181,12 +187,12 @@ class Caller(ABC):
         self, step: Step[Any, Any], positional: tuple[Any, ...], named: dict[str, Any], is_dropped: bool
     ) -> Any:
         """Returns a coroutine that makes the call."""
-        site, defaults = sites.current(), self._defaults.get()
+        site, defaults, position = sites.current(), self._defaults.get(), self._position(step, positional, named)
 
         def start(site: sites.Site, is_awaited: bool) -> Future[Any]:
             with at_line(site.place):
                 fragment = Fragment(self._files, defaults, self.folder, site, False)
-                fragment.is_in_task = is_awaited
+                fragment.is_in_task, fragment.position = is_awaited, position
                 return self._start(fragment, step, positional, named)
 
         def without_await() -> None:
@@ -258,7 +264,15 @@ class Caller(ABC):
         waits: bool = False,
     ) -> Future[Any]:
         fragment = Fragment(self._files, self._defaults.get(), self.folder, sites.current(), self.has_old_rules)
+        fragment.position = self._position(function, positional, named)
         return self._start(fragment, function, positional, named, is_graph, waits)
+
+    def _position(self, function: Any, positional: tuple[Any, ...], named: dict[str, Any]) -> Position | None:
+        """Returns `None` if the call has no argument that a step could change."""
+        step = getattr(function, "__self__", function)
+        if not isinstance(step, Step) or all(map(is_plain, [*positional, *named.values(), *step._fixed.values()])):
+            return None
+        return Position(self._code, self._main)
 
     def _start(
         self,

@@ -8,9 +8,11 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 from .. import MesonError, flow
+from .._graph.checks import used_again
+from .._graph.checks.later_reads import Position
 from .._graph.recording import Recorder
 from .._shipping.targets import decorators_above
 from .._values.uploads import Uploads
@@ -42,6 +44,10 @@ class Fragment:
         self.arguments: dict[str, Any] = {}
         # The names of the arguments that must be lists.
         self.lists: set[str] = set()
+        # The state of the workflow function at the call, until the call is recorded.
+        self.position: Position | None = None
+        # The value of `USED_AGAIN` for its step.
+        self.used_again = ""
 
     def record(
         self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any], is_graph: bool
@@ -60,6 +66,9 @@ class Fragment:
             flow.recording().separate = lambda value: self._hidden(value, 1)
             returned = function(*positional, **named)
         self.calls = flow.calls(self.flow)
+        if self.position and self.calls:
+            self._note_later_uses(self.calls[0], self.position)
+        self.position = None
         for part in flow.parts_in(self.flow):
             if isinstance(part, ForEach):
                 part.over = [(variable, self._argument(variable.name, values)) for variable, values in part.over]
@@ -67,6 +76,16 @@ class Fragment:
             elif isinstance(part, Call):
                 self._separate(part)
         return returned
+
+    def _note_later_uses(self, call: Call, position: Position) -> None:
+        def real(value: object) -> object:
+            is_future = isinstance(value, Placeholder) and source_of(value) is ARGUMENTS
+            return self.arguments[cast("Any", value)._keys[0]] if is_future else value
+
+        used_again.note_reads(call, position, real)
+        # On a cluster, a step gets copies only of the function's own files.
+        used_again.note_own_uses(call, lambda path: "MESON_SANDBOX" not in os.environ and not self.files.has(path))
+        self.used_again = used_again.text(call)
 
     def shape(self) -> tuple[object, str] | None:
         """Returns all that decides the nodes of a plain call of a step. `None`: it is another kind of call."""

@@ -26,6 +26,7 @@ from .._graph import catalog
 from .._graph.recording import add_run
 from .._runtime import exceptions
 from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout
+from .._runtime.functions import USED_AGAIN
 from .._values import container
 from .._values.uploads import Uploads
 from ..call import NOT_RETRIED
@@ -138,6 +139,8 @@ class Remote(Caller):
 
     def _submit(self, fragment: Fragment, result: flow.Call, pending: Pending) -> None:
         _, is_in_handler, may_release = fragment.site
+        # Calls with different later uses must have the same nodes.
+        fragment.calls[0].used_again = {}
         if not self._calls:
             self._warn_about_races()
         if self.is_cancelled and not is_in_handler:
@@ -225,6 +228,7 @@ class Remote(Caller):
         if recorded is None:
             if call.key not in journal.callees:
                 nodes = self._callees.nodes(call.fragment, {name for steps in journal.steps for name in steps})
+                _pass_later_uses(nodes)
                 callee = {"key": call.key, "nodes": nodes, "result": call.result.name}
                 self._exchange.commit({"define": {"number": len(journal.steps), "callee": callee}})
             fingerprint = "".join(halves)
@@ -234,6 +238,7 @@ class Remote(Caller):
                 "id": journal.id_for(journal.callees[call.key], fingerprint),
             }
             arguments = {name: self.transfers.store(name, value) for name, value in arguments.items()}
+            arguments.update({USED_AGAIN: call.fragment.used_again} if call.fragment.used_again else {})
             self._exchange.starts.append({"call": recorded, "arguments": arguments})
         id = self._ids[pending] = recorded["id"]
         self._active[id] = pending
@@ -430,6 +435,14 @@ class Remote(Caller):
 
     def _decode(self, value: Any) -> Any:
         return self.transfers.read(value)
+
+
+def _pass_later_uses(nodes: list[dict[str, Any]]) -> None:
+    """Lets the functions of a callee get `USED_AGAIN` from each call. Fingerprints and keys do not contain it."""
+    for step in (it["kind"]["step"] for it in nodes if "step" in it["kind"]):
+        if "meson.call" in step["kind"].get("command", {}).get("argv", ()):
+            value = f'${{{{ has(call.{USED_AGAIN}) ? call.{USED_AGAIN} : "" }}}}'
+            step["env"] = {**step.get("env", {}), USED_AGAIN: value}
 
 
 def _exception(failure: dict[str, Any]) -> Exception:

@@ -18,7 +18,7 @@ from ..returned import NAME
 from . import catalog, dates, evidence, parameters, returns
 from .branches import Branches, add_choices
 from .carry import Variables
-from .checks import arguments, clocks
+from .checks import arguments, clocks, used_again
 from .checks.watch import Watch
 from .programs import add_step, passing_step
 from .rounds import add_round_steps
@@ -80,6 +80,7 @@ def _complete(recorder: Recorder, value: object) -> flow.Call | None:
         check()
     if recorder.watch:
         arguments.check(root)
+        used_again.mark(root)
         for call in flow.calls(root):
             if not call.is_program and decorators_above(call.step):
                 warn_user(

@@ -20,6 +20,8 @@ _TAKES_MORE, _TAKES_KEYWORDS = 0x04, 0x08
 _ASYNC = 0x80 | 0x200
 # The result of a function that has called `sys.exit(0)`.
 _EXITED = object()
+# The variable with the arguments that the workflow uses after the step. See crates/core/src/definition/mod.rs.
+USED_AGAIN = "MESON_USED_AGAIN"
 
 
 def unwrapped(function: Any) -> list[Any]:
@@ -152,15 +154,19 @@ class Function:
             return _EXITED
 
     def watch(
-        self, given: dict[str, Any], positional: list[object], named: dict[str, object]
+        self, given: dict[str, Any], positional: list[object], named: dict[str, object], used_again: str
     ) -> Callable[[object], str]:
-        """Returns a function that takes the result of the call, and returns a warning about its changed arguments."""
-        if self._options.get("dynamic") or not self._keeps_tables or not {list, dict} & set(map(type, given.values())):
+        """Returns a function that takes the result of the call, and returns a warning about its changed arguments.
+
+        `used_again` is the value of `USED_AGAIN`.
+        """
+        if not used_again or not {list, dict} & set(map(type, given.values())):
             return lambda _: ""
         from .mutation import watch_arguments
 
-        names = [*self.arguments[: self._positional], *[self.stars[0]] * len(positional)]
-        return watch_arguments(self.name, self.code, given, [*zip(names, positional), *named.items()])
+        arguments = {**dict(zip(self.arguments[: self._positional], positional)), **named}
+        arguments.update(zip(self.stars, [positional[self._positional :], named]))
+        return watch_arguments(self.name, self.code, given, arguments, used_again)
 
     def outputs(self, result: Any, declared: list[str], is_written: Callable[[str], bool]) -> dict[str, object]:
         """Returns the outputs in a result. `is_written` tells whether the function has written one itself."""

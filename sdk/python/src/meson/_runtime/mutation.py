@@ -1,10 +1,11 @@
 """Finds the objects that code has changed in place. Another process has its own copies, so such a change is lost.
 
-Each step with a list among its arguments imports this module, so it imports almost nothing.
+Many steps import this module, so it imports almost nothing.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from itertools import islice
@@ -21,6 +22,9 @@ _PLAIN = frozenset({type(None), bool, int, float, complex, str, bytes})
 _MAX_OBJECTS = 2_000
 # Of a larger container, table or array, a snapshot has the size and a sample.
 _MAX_ITEMS, _FEW_ITEMS = 100_000, 61
+# For some later uses, only these changes count: those of files, or those of iterators and random generators.
+FILES, STREAMS = "files", "streams"
+_ABSENT = object()
 
 
 class Snapshot:
@@ -135,19 +139,51 @@ def _has_file(value: Any) -> bool:
     return is_file(value) or any(map(_has_file, islice(parts, 16)))
 
 
+def _part(value: Any, path: list[Any]) -> object:
+    """Returns a part of a value, or the last object on the path whose parts are unknown, like a table."""
+    for key in path[: path.index(None) if None in path else None]:
+        items = value if isinstance(value, (dict, list, tuple)) else getattr(value, "__dict__", {})
+        if isinstance(items, dict) and key in items:
+            value = dict.get(items, key)
+        elif isinstance(items, (list, tuple)) and type(key) is int and -len(items) <= key < len(items):
+            value = items[key]
+        elif isinstance(value, dict) and not hasattr(value, str(key)):
+            return _ABSENT
+        else:
+            break
+    return value
+
+
+def _is_stream(value: object) -> bool:
+    kinds = [("random", "Random"), ("numpy.random", "Generator"), ("numpy.random", "RandomState")]
+    return hasattr(type(value), "__next__") or any(is_a(value, *it) for it in kinds)
+
+
 def watch_arguments(
-    function: str, code: CodeType | None, given: dict[str, Any], arguments: list[tuple[str, object]]
+    function: str, code: CodeType | None, given: dict[str, Any], arguments: dict[str, object], used_again: str
 ) -> Callable[[object], str]:
     """See `Function.watch`. `given` has the JSON of the arguments."""
-    snapshots = [(name, Snapshot(value, _has_file(given.get(name, given)))) for name, value in arguments]
+    watched = []
+    for name, path, kind, user in json.loads(used_again):
+        part = _part(arguments.get(name), path)
+        watched.append((name, path, kind, user, part, Snapshot(part, _has_file(given.get(name, given)))))
 
     def warning(result: object) -> str:
-        for name, snapshot in snapshots:
-            if (changed := snapshot.changed()) and not all(map(Snapshot(result, True).has, changed[:8])):
+        for name, path, kind, user, part, snapshot in watched:
+            changed, now = snapshot.changed(), _part(arguments.get(name), path)
+            if kind:
+                changed = [it for it in changed if (isinstance(it, os.PathLike) if kind == FILES else _is_stream(it))]
+            elif _marks([now]) != _marks([part]):
+                changed = [arguments[name]]
+            is_returned = bool(changed) and all(map(Snapshot(result, True).has, changed[:8]))
+            if changed and not (is_returned and kind == FILES):
                 place = f" in {os.path.basename(code.co_filename)}:{code.co_firstlineno}" if code else ""
+                change = f"changes its argument `{name}`{'' if is_returned else ' and does not return it'}"
+                use = f", but {user} uses the value again" if user else ""
+                remedy = "pass its result on" if is_returned else "return the value and pass that on"
                 return (
-                    f"{function}(){place} changes its argument `{name}` and does not return it; a step has its own "
-                    "copy, so the change is lost; return the value and pass that on, or change a copy"
+                    f"{function}(){place} {change}{use}; a step has its own copy, so the change is lost; {remedy}, or "
+                    "change a copy"
                 )
         return ""
 

@@ -40,8 +40,6 @@ class Side:
         self.settings: dict[tuple[str, ...], Place] = {}
         self.variables: dict[str, Place] = {}
         self.iterators: dict[Key, Place] = {}
-        # The steps that return a changed argument, with its name and a call that ignores the result.
-        self.dropped: list[tuple[str, str, Place]] = []
         self.races: list[Place] = []
         # The calls like `time.time()`, each with the name of its method, or else an empty one.
         self._clocks: list[tuple[str, Place]] = []
@@ -105,10 +103,8 @@ class Side:
         around, path = source.parent(call), syntax.dotted(call)
         is_statement = isinstance(source.parent(around) if isinstance(around, ast.Await) else around, ast.Expr)
         if is_step(callee):
-            has_variable = any(isinstance(getattr(it, "value", it), ast.Name) for it in [*call.args, *call.keywords])
-            if is_statement and has_variable and (name := _changed_and_returned(unwrapped(callee)[-1])):
-                self.dropped.append((callee.__name__, name, _place(function, call)))
-        elif inspect.isfunction(callee) and f"{callee.__module__.partition('.')[0]}.{callee.__name__}" in _RACES:
+            return
+        if inspect.isfunction(callee) and f"{callee.__module__.partition('.')[0]}.{callee.__name__}" in _RACES:
             self.races.append(_place(function, call))
         elif is_statement and path and SETTING.fullmatch(path[-1]) and path[0] not in own - _imported(function):
             self.settings.update({} if _is_of_project(callee) else {path: _place(function, call)})
@@ -124,15 +120,6 @@ def _changes_its_object(method: Any) -> bool:
         node = source.function(method.__func__.__code__)
         return any("self" in syntax.changed_names(it) for it in (node.body if node else ()) if not hasattr(it, "body"))
     return inspect.isbuiltin(method) and isinstance(method.__self__, ContextVar) and method.__name__ == "set"
-
-
-def _changed_and_returned(function: Any) -> str:
-    """Returns the argument in code like `model.fit(rows); return model`. Empty: there is none."""
-    nodes = source.nodes_of(function) if _is_of_project(function) else []
-    changed = {name for it in nodes if isinstance(it, ast.stmt) for name in syntax.changed_names(it)}
-    changed.update(name for it in nodes if source.called(it).endswith("fit") for name in syntax.dotted(it)[:1])
-    returned = [name for it in nodes if isinstance(it, ast.Return) and it.value for name in syntax.dotted(it.value)[:1]]
-    return next((it for it in returned if it in changed and it in inspect.signature(function).parameters), "")
 
 
 def _space(value: object) -> Any:
@@ -204,8 +191,6 @@ class Sides:
                 f"the workflow function reads the clock{place}, and each replay gets another time, so a deadline may "
                 "never pass; use asyncio.get_running_loop().time() or meson.scheduled_at(), or read it in a step"
             )
-        for step, name, place in self.own.dropped:
-            yield f"{step}() changes its own copy of `{name}`, and the call{place} ignores the result; assign it"
         for step, side in self.steps.values():
             yield from self._of_step(step, side, sides)
 

@@ -16,11 +16,13 @@ from typing import Any
 
 from ... import MesonError, flow
 from ..._runtime import PACKAGE
+from ..._runtime.functions import unwrapped
 from ...placeholders import DYNAMIC, Place, Placeholder, refusal, source_of
 from .. import frames, source
 from ..frames import Scope
-from . import clocks, effects, handlers, questions
+from . import clocks, effects, handlers, questions, used_again
 from .arguments import DESCRIPTION
+from .later_reads import Position
 
 # A line that runs more often works on data, and not on placeholders.
 _MAX_VISITS = 10_000
@@ -93,6 +95,7 @@ class Watch:
 
     def note_step(self, call: flow.Call) -> None:
         self._steps.append(call)
+        used_again.note_constants(call, lambda: Position(unwrapped(self._recording.workflows[-1])[-1].__code__))
         frame: FrameType | None = sys._getframe(1)
         while self._root and frame and frame is not self._root:
             if self._is_of_user.get(frame.f_code.co_filename) and not (line := self._line(frame)).has_added_step:

@@ -1,0 +1,234 @@
+"""A run has a warning if its result differs from that of plain Python, and otherwise none."""
+
+import asyncio
+import textwrap
+import warnings
+from pathlib import Path
+from typing import Any
+
+import pytest
+from conftest import Cluster
+from dynamic import load
+from project import Project
+
+_STEPS = """
+import asyncio, random
+from types import SimpleNamespace
+from meson import for_each, otherwise, repeat, when
+
+class Model:
+    def __init__(self):
+        self.rows = 0
+
+    def fit(self, rows):
+        self.rows = len(rows)
+
+@step
+def new_model():
+    return Model()
+
+@step
+def new_table():
+    return {"x": [1, 2], "y": [3, 4]}
+
+@step
+def evaluate(model, rows):
+    model.fit(rows)
+    return model.rows
+
+@step
+def fitted(model):
+    model.fit([1, 2, 3])
+    return model
+
+@step
+def size(model):
+    return model.rows
+
+@step
+def target(table):
+    y = table.pop("y")
+    return sum(y)
+
+@step
+def grow(table):
+    table["x"].append(0)
+    return True
+
+@step
+def count(values):
+    return len(values)
+
+@step
+def add(values, *more, **named):
+    for it in [values, *more, *named.values()]:
+        it.append(0)
+    return len(values)
+
+@step
+def draw(generator, number):
+    return generator.random()
+
+@step
+async def add_later(values):
+    values.append(0)
+
+def helper(values):
+    return add(values)
+"""
+
+_BOTH = [
+    "return evaluate(new_model(), [1])",
+    "model = new_model(); return evaluate(model, [1])",
+    "model = Model(); return evaluate(model, [1])",
+    "table = new_table(); before = count(table); return before, target(table)",
+    "model = new_model(); model = fitted(model); return size(model)",
+    "table = new_table(); grow(table); return count(table['y'])",
+    "table = new_table(); add(table['x']); return count(table['y'])",
+    "table = {'x': [], 'y': []}; add(table['x']); return len(table['y'])",
+    "state = {'model': Model()}; state['model'] = fitted(state['model']); return size(state['model'])",
+    "state = SimpleNamespace(a=Model(), b=[1]); evaluate(state.a, [1]); return count(state.b)",
+    "return evaluate.partial(model=new_model()).map(rows=[[1], [1, 2]])",
+    "return [add(it) for it in ([], [1])]",
+    "lists = {'a': [], 'b': [1]}; return [add(lists[it]) for it in 'ab']",
+    "values = []; add(values); values = [1]; return count(values)",
+    "values = []; return helper(values)",
+    "values, other = [], []; add([], values); return count(other)",
+    "params = locals(); values = []; add(values); return len(params)",
+    "model = new_model(); evaluate(model, [1]); return size(model)",
+    "model = Model(); evaluate(model, [1]); return size(model)",
+    "model = new_model(); fitted(model); return size(model)",
+    "model = new_model(); new = fitted(model); return size(new), size(model)",
+    "table = new_table(); target(table); return table",
+    "table = new_table(); grow(table); return count(table['x'])",
+    "table = new_table(); add(table['x']); return table",
+    "values = []; add(values); return len(values)",
+    "values = []; helper(values); return len(values)",
+    "values = {0: []}; add(values[0]); return len(values[0])",
+    "values = []; grow({'x': values}); return len(values)",
+    "values = []; add([], values); return count(values)",
+    "values = []; add([], other=values); return count(values)",
+    "values = []; return [add(values) for _ in range(2)]",
+    "values = []; late = lambda: len(values); add(values); return late()",
+    "lists = [[], [1]]; add.map(lists); return count.map(lists)",
+    "return draw.partial(generator=random.Random(1)).map(number=[1, 2])",
+]
+_GRAPHS = [
+    "model = new_model()\nwith when(count([]) == 0):\n    model = fitted(model)\nreturn size(model)",
+    "model = new_model()\nwith when(count([]) == 0):\n    fitted(model)\nreturn size(model)",
+    "values = []\nwith when(count([]) == 0):\n    n = add(values)\nwith otherwise():\n    n = count(values)\nreturn n",
+]
+_DYNAMIC = [
+    "values = []\nif count([]) == 0:\n    return add(values)\nreturn count(values)",
+    "model = Model()\nfor _ in range(2):\n    model = fitted(model)\nreturn size(model)",
+    "values = []; await add_later(values)",
+    "values = []; await add_later(values); return values",
+    "values = []; await asyncio.gather(add_later(values), add_later([])); return values",
+    "async def one(values):\n    await add_later(values)\nvalues = []; await asyncio.gather(one(values)); return values",
+]
+# Plain Python for the blocks of a graph.
+_PLAIN = {"with when": "if ", "with otherwise()": "else"}
+
+
+def outcome(workflow: Any, how: str) -> tuple[object, list[str]]:
+    """Returns the result and the warnings of a run."""
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("ignore")
+        warnings.simplefilter("always", UserWarning)
+        result = getattr(workflow, how)().result
+    return result, [str(it.message) for it in caught]
+
+
+@pytest.fixture(params=["local", "submit"])
+def how(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
+    if request.param == "submit":
+        cluster: Cluster = request.getfixturevalue("cluster")
+        monkeypatch.setenv("MESON_URL", cluster.url)
+    return str(request.param)
+
+
+def flow_with(folder: Path, body: str, decorator: str) -> Any:
+    start = "async def" if "await" in body else "def"
+    return load(folder, f"{_STEPS}\n{decorator}\n{start} flow():\n{textwrap.indent(body, '    ')}\n")
+
+
+def in_python(folder: Path, body: str) -> object:
+    for block, plain in _PLAIN.items():
+        body = body.replace(block, plain)
+    result = flow_with(folder, body, "")()
+    return asyncio.run(result) if "await" in body else result
+
+
+_CASES = [*((it, False) for it in _BOTH + _GRAPHS), *((it, True) for it in _BOTH + _DYNAMIC)]
+
+
+# A cluster gets the same analysis, so a sample shows that its steps receive it.
+@pytest.mark.parametrize(
+    ("how", "body", "is_dynamic"),
+    [*(("local", *it) for it in _CASES), *(("submit", *it) for it in _CASES[::5])],
+    indirect=["how"],
+)
+def test_change_is_reported_only_if_the_result_differs(tmp_path: Path, how: str, body: str, is_dynamic: bool) -> None:
+    expected = in_python(tmp_path, body)
+    result, found = outcome(flow_with(tmp_path, body, f"@workflow(dynamic={is_dynamic})"), how)
+    is_same = result == expected or (isinstance(expected, tuple) and result == list(expected))
+    assert {"the change is lost" in it for it in found} == (set() if is_same else {True}), (result, expected, found)
+
+
+@pytest.mark.parametrize(
+    ("body", "warns"),
+    [
+        ("values = new_table()['x']\nwith repeat() as loop:\n    add(values)\n    loop.until(loop.round == 2)", True),
+        ("values = []\nwith repeat() as loop:\n    add(values)\n    loop.until(loop.round == 2)", True),
+        ("with repeat() as loop:\n    add([])\n    add(new_table()['x'])\n    loop.until(loop.round == 2)", False),
+        (
+            "it = new_model()\nwith repeat() as loop:\n    it = fitted(it)\n    loop.until(loop.round == 2)",
+            False,
+        ),
+        ("with for_each(it=[[], [1]]) as it:\n    add(it)\n    count(it)", True),
+        ("with for_each(it=[[], [1]]) as it:\n    count(it)\n    add(it)", False),
+        ("values = []; workflow(name='inner')(lambda rows: add(rows))(values); count(values)", True),
+        ("values = []; workflow(name='inner')(lambda rows: add(rows))(values)", False),
+    ],
+)
+def test_rounds_and_called_graphs_use_a_value_again(tmp_path: Path, how: str, body: str, warns: bool) -> None:
+    _, found = outcome(flow_with(tmp_path, body, "@workflow"), how if "inner" not in body else "local")
+    assert {"the change is lost" in it for it in found} == ({True} if warns else set()), found
+
+
+@pytest.mark.parametrize(("line", "warns"), [("pass", False), ("future.result()", True), ("size(future)", True)])
+def test_value_of_a_future_can_be_used_again(tmp_path: Path, how: str, line: str, warns: bool) -> None:
+    body = f"future = new_model.start()\nevaluate(future, [1])\n{line}"
+    _, found = outcome(flow_with(tmp_path, body, "@workflow(dynamic=True)"), how)
+    assert {"the change is lost" in it for it in found} == ({True} if warns else set()), found
+
+
+@pytest.mark.parametrize("is_dynamic", [False, True])
+@pytest.mark.parametrize("is_cached", [False, True])
+def test_new_use_of_a_value_repeats_no_step(project: Project, is_dynamic: bool, is_cached: bool) -> None:
+    text = f"""
+        import sys, uuid
+        from meson import step, workflow
+
+        @step(cache={is_cached})
+        def train(rows):
+            return uuid.uuid4().hex
+
+        @step
+        def report(rows): ...
+
+        @workflow(dynamic={is_dynamic}, name="uses_{is_cached}_{is_dynamic}")
+        def flow():
+            rows = [1]
+            model = train(rows)
+            # report(rows)
+            return model
+
+        if __name__ == "__main__":
+            run = (flow.with_options(from_run=sys.argv[1]) if sys.argv[1:] else flow).submit()
+            print(run.id, run.result)
+    """
+    project.write({"flow.py": text})
+    first, model = project.run("python", "flow.py").split()
+    project.write({"flow.py": text.replace("# ", "")})
+    assert project.run("python", "flow.py", *[first] * (not is_cached)).split()[1] == model
