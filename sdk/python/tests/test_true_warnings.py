@@ -1,6 +1,7 @@
 """A run has a warning if its result differs from that of plain Python, and otherwise none."""
 
 import asyncio
+import re
 import textwrap
 import warnings
 from pathlib import Path
@@ -232,3 +233,42 @@ def test_new_use_of_a_value_repeats_no_step(project: Project, is_dynamic: bool, 
     first, model = project.run("python", "flow.py").split()
     project.write({"flow.py": text.replace("# ", "")})
     assert project.run("python", "flow.py", *[first] * (not is_cached)).split()[1] == model
+
+
+_FAILING = """
+import asyncio
+
+@step(retries=0)
+async def fail():
+    raise KeyError("region")
+
+async def nested():
+    await fail()
+
+@step(retries=0)
+async def works():
+    return 1
+"""
+
+
+@pytest.mark.parametrize(
+    ("body", "is_unread"),
+    [
+        ("await asyncio.wait([asyncio.create_task(fail()), asyncio.create_task(works())])", True),
+        ("done, _ = await asyncio.wait([asyncio.create_task(nested())], return_when='FIRST_EXCEPTION')", True),
+        ("await asyncio.wait([fail.start()])", True),
+        ("done, _ = await asyncio.wait([asyncio.create_task(fail())]); done.pop().exception()", False),
+        ("done, _ = await asyncio.wait([fail.start()], return_when='FIRST_EXCEPTION'); done.pop().exception()", False),
+        ("it = fail.start(); await asyncio.wait([it])\ntry: it.result()\nexcept KeyError: ...", False),
+        ("await asyncio.gather(fail(), works(), return_exceptions=True)", False),
+        (
+            "it = asyncio.create_task(fail()); await asyncio.wait([it])\ntry: await it\nexcept KeyError: ...",
+            False,
+        ),
+    ],
+)
+def test_unread_failure_is_a_warning_of_the_run(tmp_path: Path, how: str, body: str, is_unread: bool) -> None:
+    text = f"{_FAILING}\n@workflow(dynamic=True)\nasync def flow():\n{textwrap.indent(body, '    ')}\n    return 'end'"
+    result, found = outcome(load(tmp_path, text), how)
+    assert result == "end"
+    assert [bool(re.match(r"fail\(\) in dynamic_.*KeyError: 'region'", it)) for it in found] == [True] * is_unread

@@ -8,6 +8,7 @@ import os
 import re
 import threading
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from datetime import datetime
@@ -18,7 +19,7 @@ from .. import MesonError
 from .._graph.checks.later_reads import Position, is_plain
 from .._runtime import context
 from .._runtime.functions import completed, is_async, unwrapped
-from .._values.forms import LISTS, OBJECT, is_file
+from .._values.forms import LISTS, OBJECT, is_a, is_file
 from .._values.uploads import Uploads
 from ..flow import Call
 from ..placeholders import at_line, user_line
@@ -37,6 +38,10 @@ if TYPE_CHECKING:
 MAX_CALLS = 100_000
 # The depth of the stack that a call needs.
 _FRAMES = 60
+# A run has room for few warnings.
+_NAMED_FAILURES = 3
+# The causes of an exception can form a circle.
+_CAUSES = 20
 _REGISTERED = r"[A-Za-z_][A-Za-z0-9_-]{0,63}(@[0-9]+)?"
 
 
@@ -60,6 +65,9 @@ class Caller(ABC):
         self._outer_loop = asyncio._get_running_loop()
         self._thread = os.getpid(), threading.get_ident()
         self._calls: list[Pending] = []
+        self.failures = tasks.Failures()
+        # How often futures have raised each exception, by its address.
+        self._raised: Counter[int] = Counter()
         # The code of the function, and what its call has returned: the coroutine of an async one.
         self._code: CodeType | None = None
         self._main: object = None
@@ -126,8 +134,10 @@ class Caller(ABC):
             except Exception:
                 # A retry can then keep their results.
                 self._wait_for_all()
+                self._warn_about_failures()
                 raise
             self._wait_for_all()
+            self._warn_about_failures()
         finally:
             context.in_local_step.reset(around)
             context.callers[thread] = None
@@ -140,6 +150,31 @@ class Caller(ABC):
                     "workflow has never read its future; to ignore a failure, call result() in a `try` block"
                 ) from call.error
         return result
+
+    def _warn_about_failures(self) -> None:
+        """Reports the failures of tasks that the function has not read. As in Python, they do not fail it."""
+        errors = [it for it in self.failures.unread() if isinstance(it, Exception)]
+        # A task that only wraps a future stays unread if the function reads that future.
+        counts = Counter(map(id, errors))
+        errors = [it for it in errors if self._raised[id(it)] <= counts[id(it)]]
+        more = f", and {len(errors) - _NAMED_FAILURES} more tasks have failed" if errors[_NAMED_FAILURES:] else ""
+        for number, error in enumerate(errors[:_NAMED_FAILURES], 1):
+            call = self.failed_call(error)
+            self.warn(
+                f"{f'{call.name}(){call.place}' if call else 'a task'} has failed with {type(error).__name__}: "
+                f"{str(error)[:300]}{more if number == _NAMED_FAILURES else ''}; the workflow has never read "
+                "this failure; await the task, or call its result() or exception()"
+            )
+
+    def failed_call(self, error: BaseException) -> Pending | None:
+        """Returns the call whose exception is this one, its cause, or the first one in its group."""
+        calls = {id(it.error): it for it in reversed(self._calls) if it.error is not None}
+        found: BaseException | None = error
+        for _ in range(_CAUSES):
+            if found is None or id(found) in calls:
+                break
+            found = found.exceptions[0] if is_a(found, "builtins", "BaseExceptionGroup") else found.__cause__  # type: ignore[attr-defined]
+        return calls.get(id(found))
 
     def _result(self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
         if self.has_old_rules:
@@ -315,6 +350,8 @@ class Caller(ABC):
         self._wait(future._call)
         if self._inheritance:
             self._inheritance.see_end(future._call)
+        if future._call.error is not None:
+            self._raised[id(future._call.error)] += 1
         value = self._json(future)
         try:
             value = self._whole(value)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import CoroutineType, FrameType
 from typing import Any
+from weakref import WeakSet
 
 from .._runtime import context
 from .._runtime.failures import Cancelled
@@ -21,6 +23,19 @@ class RunCancelled(Cancelled, asyncio.CancelledError):
     """A user has cancelled the run. Both `except meson.Cancelled` and asyncio recognize it."""
 
 
+class Failures:
+    """The exceptions with which tasks have ended, and that no code has read."""
+
+    def __init__(self) -> None:
+        self.tasks: WeakSet[Task] = WeakSet()
+        # By the numbers of their tasks.
+        self.of_deleted: dict[int, BaseException] = {}
+
+    def unread(self) -> list[BaseException]:
+        found = {**{it.number: it.unread_failure() for it in self.tasks}, **self.of_deleted}
+        return [error for number in sorted(found) if (error := found[number]) is not None]
+
+
 class Task(asyncio.Task[Any]):
     """A task whose sets, as those of `asyncio.wait`, have the same order in each replay."""
 
@@ -30,6 +45,22 @@ class Task(asyncio.Task[Any]):
         self.is_left = self.is_abandoned = False
         self.is_stopping = False
         super().__init__(coroutine, **options)
+        self._failures = caller.failures if (caller := context.caller()) else Failures()
+        self._failures.tasks.add(self)
+
+    def unread_failure(self) -> BaseException | None:
+        return self._exception if self._log_traceback else None
+
+    def exception(self) -> BaseException | None:
+        # With FIRST_EXCEPTION, `asyncio.wait` looks at the exception, but does not pass it on.
+        caller = sys._getframe(1)
+        is_of_wait = caller.f_code.co_name == "_on_completion" and caller.f_globals is vars(asyncio.tasks)
+        return self._exception if is_of_wait else super().exception()
+
+    def __del__(self) -> None:
+        if hasattr(self, "_failures") and (error := self.unread_failure()) is not None:
+            self._failures.of_deleted[self.number] = error
+        super().__del__()
 
     def __hash__(self) -> int:
         return self.number
