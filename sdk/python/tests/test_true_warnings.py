@@ -125,7 +125,7 @@ _DYNAMIC = [
     "values = []; await add_later(values)",
     "values = []; await add_later(values); return values",
     "values = []; await asyncio.gather(add_later(values), add_later([])); return values",
-    "async def one(values):\n    await add_later(values)\nvalues = []; await asyncio.gather(one(values)); return values",
+    "async def one(it):\n    await add_later(it)\nvalues = []; await asyncio.gather(one(values)); return values",
 ]
 # Plain Python for the blocks of a graph.
 _PLAIN = {"with when": "if ", "with otherwise()": "else"}
@@ -272,3 +272,38 @@ def test_unread_failure_is_a_warning_of_the_run(tmp_path: Path, how: str, body: 
     result, found = outcome(load(tmp_path, text), how)
     assert result == "end"
     assert [bool(re.match(r"fail\(\) in dynamic_.*KeyError: 'region'", it)) for it in found] == [True] * is_unread
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "return evaluate(1)",
+        "return evaluate.map([1, 2])",
+        "return same(evaluate.start(1))",
+        "evaluate.start(1)",
+        "try:\n    evaluate(1)\nexcept Exception as error:\n    raise RuntimeError('no score') from error",
+    ],
+)
+def test_error_of_a_run_names_the_call_and_its_line(project: Project, body: str) -> None:
+    steps = """
+        from meson import step, workflow
+
+        @step
+        def same(value):
+            return value
+
+        @step(retries=0)
+        def evaluate(model):
+            return scroe
+
+        @workflow(dynamic=True)
+        def flow():
+    """
+    text = f"{textwrap.dedent(steps)}{textwrap.indent(body, '    ')}\n"
+    project.write({"flow.py": text, "start.py": "from flow import flow\nflow.submit().wait(show=False)"})
+    lines = text.splitlines()
+    typo = lines.index("    return scroe") + 1
+    call = next(at for at, it in enumerate(lines, 1) if "evaluate" in it and at > typo)
+    last = project.error("python", "start.py").splitlines()[-4:]
+    words = f"flow.py:{typo}: NameError", "evaluate()", f"flow.py:{call}"
+    assert any(all(word in line for word in words) for line in last), last

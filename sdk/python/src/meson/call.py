@@ -214,6 +214,8 @@ def _fail(error: BaseException, would_recur: bool = False) -> NoReturn:
     """Prints an error without the calls of this package."""
     import traceback
 
+    from ._runtime.failures import with_call
+
     own = os.path.join(os.path.dirname(__file__), "")
     report = traceback.TracebackException.from_exception(error)
     # The first calls belong to this file, and the last ones to a function like `meson.output`.
@@ -233,7 +235,7 @@ def _fail(error: BaseException, would_recur: bool = False) -> NoReturn:
     if len(reason) > 700:
         # The executor keeps only the end of the log.
         reason = f"{reason[:400]}…{reason[-200:]}"
-    _set_reason(f"{place}{reason}{_remedy(error)}")
+    _set_reason(with_call(f"{place}{reason}{_remedy(error)}"))
     sys.exit(NOT_RETRIED if would_recur or is_final(error) else 1)
 
 

@@ -54,6 +54,8 @@ class Pending:
         # Only a coordinator knows whether a registered workflow returns a value.
         self.may_lack_result = False
         self.error: BaseException | None = None
+        # On a cluster, the last line of the failure of a Python step, like `flow.py:9: KeyError: 'x'`.
+        self.reason = ""
         # Whether the function or another call has asked for the result.
         self.is_read = False
 

@@ -25,9 +25,10 @@ from .. import MesonError, flow
 from .._graph import catalog
 from .._graph.recording import add_run
 from .._runtime import exceptions
-from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout
+from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout, failed_call
 from .._runtime.functions import USED_AGAIN
 from .._values import container
+from .._values.forms import is_a
 from .._values.uploads import Uploads
 from ..call import NOT_RETRIED
 from ..placeholders import user_line
@@ -383,6 +384,8 @@ class Remote(Caller):
             pending.outputs, pending.end = result.get("outputs", {}), result["end"]
             if "failure" in result:
                 pending.error = pending.cancellation() if result["is_cancelled"] else _exception(result["failure"])
+                if isinstance(result["failure"]["cause"], dict):
+                    pending.reason = result["failure"]["message"].strip().rpartition("\n")[2]
             self._origins.add(pending)
             self._end(pending)
 
@@ -478,5 +481,10 @@ def run(workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) 
         if remote.is_cancelled or isinstance(error, Cancelled):
             stop()
         raise MesonError("the function has awaited a cancelled task; catch asyncio.CancelledError there") from error
+    except Exception as error:
+        if (call := remote.failed_call(error)) and call.reason:
+            is_wrapped = error is not call.error and not is_a(error, "builtins", "BaseExceptionGroup")
+            failed_call.append((is_wrapped, f"{call.reason}, in the call of {call.name}(){call.place}"))
+        raise
     writer.append(RESULT, remote.transfers.store(RESULT, result, is_output=True), 0, 0)
     sys.exit(0)
