@@ -22,6 +22,9 @@ pub struct Exchange {
     pub seen: u32,
     /// How long the answer may wait for an entry that the request has not added itself.
     pub wait_ms: u32,
+    /// Requests [`Page::earlier`]: how many runs to go back, and the number of their entries that the function has read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier: Option<(usize, u32)>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -11,8 +11,10 @@ use super::key::{Family, RecordKey, Scan};
 use super::plan::Plan;
 use super::record::{GroupState, Record, StepState};
 use super::records::Records;
+use super::result::Reuse;
 use super::scope::Scope;
 use super::state::{group, header, journal, summary};
+use super::takeover::takes_over;
 use super::undone;
 use crate::definition::Definition;
 use crate::ids::{Attempt, Instance, NodeId};
@@ -21,6 +23,7 @@ use crate::units::Timestamp;
 /// A page ends when it has this many entries, or results of this size.
 const PAGE_ENTRIES: usize = 1_000;
 const PAGE_BYTES: usize = 512 << 10;
+const SAMPLED_ITERATIONS: usize = 16;
 
 /// A part of the journal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -39,6 +42,12 @@ pub struct Page {
     /// Whether the run takes over the results of an earlier one. Only the first page says so.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_continued: bool,
+    /// The calls that end in `entries` with the work of an earlier run. The function gives them their earlier order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reused: Vec<CallId>,
+    /// The requested part of the journal of an earlier run. Empty: there is no more.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Entry>,
     /// The clock of the leader. `None`: the cluster version is too low for turns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub now: Option<Timestamp>,
@@ -96,15 +105,67 @@ pub fn page(plan: &Plan, records: &dyn Records, attempt: Attempt, seen: u32) -> 
             break;
         }
     }
+    let is_continued = header(records).is_some_and(|it| it.from.is_some());
+    let reused = entries.iter().filter_map(|it| match it {
+        (Entry::Ended { id, .. }, Some(CallResult::Outputs(_))) => Some(*id),
+        _ => None,
+    });
+    let reused = Vec::from_iter(reused.filter(|it| is_continued && is_reused(plan, records, *it)));
     Page {
+        reused,
+        earlier: Vec::new(),
         activity: entries.is_empty().then(|| activity(plan, records)),
         entries,
         undone: Some(undone),
         total: journal.entries,
-        is_continued: seen == 0 && header(records).is_some_and(|it| it.from.is_some()),
+        is_continued: seen == 0 && is_continued,
         now: None,
         is_suspended: journal.suspension.is_some_and(|it| it.attempt == attempt),
     }
+}
+
+/// Returns the next entries after the first `seen`, without results.
+pub fn entries_after(records: &dyn Records, seen: u32) -> Vec<Entry> {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    for number in (seen..journal(records).entries).take(PAGE_ENTRIES) {
+        let Some(Record::Entry(entry)) =
+            records.get(&RecordKey::Entry(number)).map(Cow::into_owned)
+        else {
+            break;
+        };
+        if let Entry::Turn(turn) = &*entry {
+            bytes += turn.size() as usize * 32;
+        }
+        entries.push(*entry);
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+    }
+    entries
+}
+
+/// Returns whether the steps of a call have the work of an earlier run. Of a loop, the first iterations count.
+fn is_reused(plan: &Plan, records: &dyn Records, id: CallId) -> bool {
+    let Some((_, body)) = plan.call(id) else {
+        return false;
+    };
+    let mut has_step = false;
+    for node in plan.subtree(body.node) {
+        if !plan.step(node).is_some_and(takes_over) {
+            continue;
+        }
+        let scan = Scan::below(Family::Instance, node, body.path.clone());
+        for (_, record) in records.scan(&scan, None, SAMPLED_ITERATIONS) {
+            if let Record::Step(step) = record {
+                let is_called = matches!(step.reuse.as_deref(), Some(Reuse::Called(_)));
+                if step.attempt.0 > 0 && !is_called {
+                    return false;
+                }
+                has_step = true;
+            }
+        }
+    }
+    has_step
 }
 
 /// Returns the undone calls for the retry with this number in the journal. It repeats all calls `from` the first one of a step.

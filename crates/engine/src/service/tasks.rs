@@ -22,6 +22,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::digests_in;
 use crate::runs::attempts::{AttemptAccess, ReadAccess, ReadPool};
+use crate::runs::earlier::journals;
 
 impl Engine {
     /// Returns the URLs of the coordinators, in the order in which the executor of a task should try them.
@@ -136,12 +137,16 @@ impl Engine {
         if let Some(Request::Define { callee, .. }) = &mut exchange.request {
             Box::pin(self.resolve_names(&task.run, callee)).await?;
         }
+        let earlier = exchange.earlier.take();
         let call = CallSteps {
             task: task.clone(),
             entered_at,
             exchange,
         };
-        let page = self.node.ask(&ShardKey::run(&task.run), call).await?;
+        let mut page = self.node.ask(&ShardKey::run(&task.run), call).await?;
+        if let (Some(page), Some((back, seen))) = (&mut page, earlier) {
+            page.earlier = Box::pin(journals::read(&self.node, &task.run, back, seen)).await?;
+        }
         Ok(page.map(|page| {
             let results = Vec::from_iter(page.entries.iter().map(|(_, result)| result));
             let json = serde_json::to_vec(&results).unwrap_or_default();

@@ -1,6 +1,7 @@
 //! Reads the runs whose work a new run [takes over](meson_core::run::takeover). They can be in any shard.
 
 pub(crate) mod curves;
+pub(crate) mod journals;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
