@@ -321,7 +321,7 @@ def test_futures_work_with_wait_and_gather(flow, how, tmp_path):
     assert (run.result, run["slow"].result) == ((1, "ValueError('inner')"), ["left"])
 
 
-def test_approval_times_out_and_later_runs_name_the_race(flow):
+def test_approval_times_out_also_in_later_runs(flow):
     text = """
         @workflow(dynamic=True)
         async def flow():
@@ -337,8 +337,7 @@ def test_approval_times_out_and_later_runs_name_the_race(flow):
     with pytest.raises(meson.RunFailed, match="AssertionError"):
         run.wait(show=False)
     for again in workflow.with_options(from_run=run).submit, lambda: retry(run):
-        with pytest.warns(UserWarning, match="the race in dynamic_"):
-            assert again().result is True
+        assert again().result is True
 
 
 @pytest.mark.parametrize(

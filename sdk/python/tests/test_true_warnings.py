@@ -9,8 +9,10 @@ from typing import Any
 
 import pytest
 from conftest import Cluster
-from dynamic import load
+from dynamic import load, noted, retry
 from project import Project
+
+import meson
 
 _STEPS = """
 import asyncio, random
@@ -307,3 +309,65 @@ def test_error_of_a_run_names_the_call_and_its_line(project: Project, body: str)
     last = project.error("python", "start.py").splitlines()[-4:]
     words = f"flow.py:{typo}: NameError", "evaluate()", f"flow.py:{call}"
     assert any(all(word in line for word in words) for line in last), last
+
+
+_RACING = """
+import asyncio
+
+@step(retries=0)
+async def quote(name, after=""):
+    note(name)
+    while after and not os.path.exists(FOLDER + "/" + after):
+        await asyncio.sleep(0.02)
+    return name
+
+def seen(name):
+    is_first(name)
+    return name
+
+async def collect(order, call):
+    order.append(seen(await call))
+
+async def gathered():
+    order = []
+    await asyncio.gather(collect(order, quote("slow", "fast")), collect(order, quote("fast")))
+    return order
+
+async def completed():
+    return [seen(it.result()) for it in meson.as_completed([quote.start("slow", "fast"), quote.start("fast")])]
+
+async def chained():
+    futures = [quote.start("slow", "fast"), same.start(same.start("fast"))]
+    return [seen(it.result()) for it in meson.as_completed(futures)]
+
+async def timed():
+    task = asyncio.create_task(quote("slow", "fast"))
+    done, _ = await asyncio.wait([task], timeout=0.5)
+    return [seen("late" if done else "fast"), await task]
+
+@workflow(dynamic=True)
+async def flow():
+    order = await RACE()
+    assert os.path.exists(FOLDER + "/mended"), order
+    return order
+"""
+
+
+@pytest.mark.parametrize("way", ["retry", "from", "from, from", "from, retry"])
+@pytest.mark.parametrize("race", ["gathered", "completed", "chained", "timed"])
+def test_continued_run_keeps_the_order_of_a_race(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, race: str, way: str
+) -> None:
+    monkeypatch.setenv("MESON_URL", cluster.url)
+    workflow = load(tmp_path, _RACING.replace("RACE", race))
+    run = workflow.submit()
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", UserWarning)
+        for number, command in enumerate(way.split(", ")):
+            with pytest.raises(meson.RunFailed, match=r"AssertionError: \['fast', 'slow'\]"):
+                run.wait(show=False)
+            calls = noted(tmp_path)
+            if number == way.count(","):
+                (tmp_path / "mended").touch()
+            run = retry(run) if command == "retry" else workflow.with_options(from_run=run).submit()
+        assert (run.result, noted(tmp_path)) == (["fast", "slow"], calls)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
 from ..steps import RESULT
 from ..values import writer
-from .journal import CallId, Journal
+from .journal import CallId, Execution, Journal
 from .link import Link, leave
 
 # Seconds without news after which the function frees its resources: if its calls only wait for resources, if some of
@@ -20,6 +20,8 @@ _BLOCKED, _SLOWED, _IDLE = 2, 60, 30
 _GROUPED = 256
 _GROUP_BYTES = 256 << 10
 _TURN_MOMENTS = 2_000
+# See `MAX_RUNS` in crates/engine/src/runs/earlier/mod.rs.
+_EARLIER_RUNS = 5
 # After this many starts without a wait, further ones do not wait for their commit, unless the last answer is older than
 # these seconds. Calls that depend on a result begin only after an answer.
 _ROW, _ROW_SECONDS = 16, 0.2
@@ -116,7 +118,10 @@ class Exchange:
                 print("meson: the function frees its resources while it waits", file=sys.stderr)
                 stop()
             undone = None if page.get("undone") is None else iter(page["undone"])
+            reused = {(callee, iteration) for callee, iteration in page.get("reused", ())}
             for entry, result in page["entries"]:
+                if result is not None and tuple(entry["ended"]["id"]) in reused:
+                    result["is_kept"] = True
                 self._news_at = self._news_at if "turn" in entry else self._answered
                 if ended := self._journal.add(entry, result, undone):
                     self._receive(ended)
@@ -124,6 +129,18 @@ class Exchange:
                 activity: dict[str, int] | None = page["activity"]
                 return activity
             request, wait = None, 0
+
+    def earlier_executions(self) -> Iterator[Execution]:
+        """Returns those of the runs that this one continues, and then its own. The oldest is first."""
+        for back in range(_EARLIER_RUNS if self.is_continued else 0, 0, -1):
+            journal = Journal()
+            # With the highest number, the answer has no entries of this run.
+            body = {"seen": (1 << 32) - 1}
+            while entries := self._link.ask("exchange", {**body, "earlier": [back, journal.seen]}).get("earlier"):
+                for entry in entries:
+                    journal.add(entry, None, None)
+            yield from [*journal.executions, journal.execution()]
+        yield from self._journal.executions
 
     def wait(self, calls: int, timer: int | None) -> bool:
         """Waits a while for a result or the timer. Returns whether the function should free its resources."""

@@ -45,6 +45,8 @@ class Pending:
         # Its rank among the ends, and its time in milliseconds.
         self.end = (0, 0)
         self._listeners: list[Callable[[], object]] = []
+        # Whether its result is from before a retry, from another run, or from the cache.
+        self.is_kept = False
         # Whether the function waits for it at once.
         self.is_awaited = False
         # Whether it belongs to a task, unlike the call of a future.

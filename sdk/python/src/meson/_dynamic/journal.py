@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 # The numbers of a callee and of its iteration.
 CallId = tuple[int, int]
@@ -12,7 +12,16 @@ Entry = dict[str, Any]
 # A fingerprint begins with this, unless its function has the rules of release 0.4.
 TIMED = "t"
 # See `Moment`.
-FIRED = -3
+CLOCK, SET, FIRED = -1, -2, -3
+
+
+class Execution(NamedTuple):
+    """The part of a journal between two retries."""
+
+    calls: dict[int, Entry]
+    moments: list[list[int]]
+    # The rank and the time of each success. The time is 0 before the first turn.
+    ends: dict[CallId, tuple[int, int]]
 
 
 class Journal:
@@ -27,16 +36,16 @@ class Journal:
         # The position after the last call before a cancellation. `None`: the run is not cancelled.
         self.cancelled_at: int | None = None
         self.has_old_rules = False
-        # Whether a timer has ended before a retry.
-        self.had_timers = False
+        # The executions before the last retry, and the successes since then.
+        self.executions: list[Execution] = []
+        self._ends: dict[CallId, tuple[int, int]] = {}
         # Since the last retry: the moments, their number with the cancellations, and the cancelled positions.
         self.moments: list[list[int]] = []
         self.moments_before_cancel = self.turned = 0
         self.withdrawn: set[int] = set()
         self._killed: set[CallId] = set()
         self._iterations: Counter[int] = Counter()
-        # With the rank and the time of their first end, so that a retry gets them in the same order.
-        self._succeeded: dict[CallId, tuple[int, int]] = {}
+        self._succeeded: set[CallId] = set()
         # The calls before the last retry that the function can continue, and their ids by fingerprint.
         self._earlier: dict[CallId, Entry] = {}
         self._equal: dict[str, list[CallId]] = {}
@@ -66,12 +75,17 @@ class Journal:
         else:
             id: CallId = tuple(fields["id"])
             end = self.seen, fields.get("at", 0)
+            is_kept = fields["has_succeeded"] and id in self._succeeded
             if fields["has_succeeded"]:
-                end = self._succeeded.setdefault(id, end)
+                self._ends[id] = end
+                self._succeeded.add(id)
             if result is not None:
-                self.results[id] = {**result, "end": end, "is_cancelled": id in self._killed}
+                self.results[id] = {"is_kept": is_kept, **result, "end": end, "is_cancelled": id in self._killed}
                 return id
         return None
+
+    def execution(self) -> Execution:
+        return Execution(self.calls, self.moments, self._ends)
 
     def id_for(self, callee: int, fingerprint: str) -> CallId:
         """Returns the id of a new call: that of an equal call before a retry, or the next iteration."""
@@ -92,8 +106,8 @@ class Journal:
         if step is not None:
             del calls[next((at for at, it in enumerate(calls) if step in self.steps[it["id"][0]]), 0) :]
         self._earlier = {it["id"]: it for it in calls if it["id"] not in undone}
-        self._equal, self.calls, self.results, self.cancelled_at = {}, {}, {}, None
-        self.had_timers |= any(it[3] <= FIRED for it in self.moments)
+        self.executions.append(self.execution())
+        self._equal, self.calls, self.results, self._ends, self.cancelled_at = {}, {}, {}, {}, None
         self.moments, self.turned, self.withdrawn, self._killed = [], 0, set(), set()
         for id, call in reversed(self._earlier.items()):
             self._equal.setdefault(call["fingerprint"], []).append(id)

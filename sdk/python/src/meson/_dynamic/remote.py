@@ -44,6 +44,7 @@ from .inheritance import Inheritance
 from .journal import TIMED, CallId, Journal
 from .link import Link, leave
 from .loop import Loop
+from .order import Order
 from .origins import Origins
 from .sites import Site
 from .tasks import RunCancelled
@@ -104,7 +105,8 @@ class Remote(Caller):
         self._exchange = Exchange(self._link, self._journal, self._receive)
         self._exchange.ask()
         self.has_old_rules = self._journal.has_old_rules or not self._exchange.read_at
-        self._timeline = Timeline(self, self._journal)
+        self._order = Order(self._exchange.earlier_executions, self.warn)
+        self._timeline = Timeline(self, self._journal, self._order)
         self._interrupt_if_cancelled()
         if self._journal.calls:
             print(
@@ -142,8 +144,6 @@ class Remote(Caller):
         _, is_in_handler, may_release = fragment.site
         # Calls with different later uses must have the same nodes.
         fragment.calls[0].used_again = {}
-        if not self._calls:
-            self._warn_about_races()
         if self.is_cancelled and not is_in_handler:
             stop()
         if self.awaits_cancellation and self._journal.cancelled_at == self.position:
@@ -243,6 +243,7 @@ class Remote(Caller):
             self._exchange.starts.append({"call": recorded, "arguments": arguments})
         id = self._ids[pending] = recorded["id"]
         self._active[id] = pending
+        self._order.note_call(pending, recorded["fingerprint"])
         if self._exchange.starts and (call.has_waited or not call.fragment.is_in_task):
             if pending.is_awaited or self.has_old_rules:
                 # The answer then has the result of a short call.
@@ -278,13 +279,6 @@ class Remote(Caller):
                 until = self._ids[call] if call and not self._waiting and not self._held else None
                 self._exchange.ask({"suspend": {"seen": self._journal.seen, "until": until, "timer": timer}})
         self._flush()
-
-    def _warn_about_races(self) -> None:
-        for place in self._state.races[:1] if self._exchange.is_continued or self._journal.had_timers else ():
-            self.warn(
-                f"results from an earlier execution arrive at once, so the race{place} may end otherwise than in a "
-                "new run; if its winner matters, start a new run"
-            )
 
     def _new_loop(self) -> Loop:
         return Loop(self, self._timeline, self._flush, self._let_finish)
@@ -381,7 +375,7 @@ class Remote(Caller):
         """Ends a call if the function has made it, and the journal has its result."""
         if id in self._active and id in self._journal.results:
             pending, result = self._active.pop(id), self._journal.results.pop(id)
-            pending.outputs, pending.end = result.get("outputs", {}), result["end"]
+            pending.outputs, pending.end, pending.is_kept = result.get("outputs", {}), result["end"], result["is_kept"]
             if "failure" in result:
                 pending.error = pending.cancellation() if result["is_cancelled"] else _exception(result["failure"])
                 if isinstance(result["failure"]["cause"], dict):
@@ -434,6 +428,9 @@ class Remote(Caller):
             error = sys.exc_info()[1]
             end = "returned" if error is None else f"raised {error!r}"
             self.refuse_other_path(f"{end} before the call{missed[0]['place']}")
+        # A retry must know that the timer came before the results.
+        if self._timeline.has_unsaved_timer() and self._journal.cancelled_at is None:
+            self.save()
         super()._wait_for_all()
 
     def _decode(self, value: Any) -> Any:

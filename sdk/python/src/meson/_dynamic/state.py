@@ -20,7 +20,6 @@ _ALWAYS = 16
 class State:
     def __init__(self, function: Any, warn: Callable[[str], None]) -> None:
         self._sides, self._warn = Sides(function), warn
-        self.races = self._sides.own.races
         self._variables = dict(os.environ)
         self._calls: dict[tuple[int, str], int] = {}
         sides = [side for _, side in self._sides.steps.values()]

@@ -23,8 +23,6 @@ from . import clocks
 
 # A global name or an attribute of a class: the address of its module's names or of its class, and the name.
 Key = tuple[int, str]
-# These let the loser of a race continue.
-_RACES = ("asyncio.wait", "asyncio.as_completed", "asyncio.shield", "meson.as_completed")
 
 
 class Side:
@@ -40,7 +38,6 @@ class Side:
         self.settings: dict[tuple[str, ...], Place] = {}
         self.variables: dict[str, Place] = {}
         self.iterators: dict[Key, Place] = {}
-        self.races: list[Place] = []
         # The calls like `time.time()`, each with the name of its method, or else an empty one.
         self._clocks: list[tuple[str, Place]] = []
         # The names in the functions that are no methods.
@@ -104,9 +101,7 @@ class Side:
         is_statement = isinstance(source.parent(around) if isinstance(around, ast.Await) else around, ast.Expr)
         if is_step(callee):
             return
-        if inspect.isfunction(callee) and f"{callee.__module__.partition('.')[0]}.{callee.__name__}" in _RACES:
-            self.races.append(_place(function, call))
-        elif is_statement and path and SETTING.fullmatch(path[-1]) and path[0] not in own - _imported(function):
+        if is_statement and path and SETTING.fullmatch(path[-1]) and path[0] not in own - _imported(function):
             self.settings.update({} if _is_of_project(callee) else {path: _place(function, call)})
 
 
