@@ -227,6 +227,7 @@ const PYTHON_FOR_TESTS: &[&str] = &[
     "scipy==1.17.1",
     "pandas==3.1.2",
     "tensorboardX==2.6.4",
+    "tqdm==4.70.2",
     "pyarrow==26.0.1",
     "pytest==9.2.0",
     "standardwebhooks==1.4.2",

@@ -1,64 +1,65 @@
-"""After a failure and any edit, each way to continue gives the result of a fresh run.
+"""After a failure and any edit, each way to continue gives the result and the effects of a fresh run.
 
-The fresh result comes from plain Python, sh and R, so the referee needs no rule about reuse. It also counts needless
-repeats. Each way gets its own copy of the project, and its own failed run.
+The fresh run uses plain Python, sh and R, so the referee needs no rule about reuse. It also counts needless repeats.
+Each way gets its own copy of the project, and its own failed run.
 
 The projects are the same in each run. MESON_EXAMPLES=20 tries 500 of them. MESON_SEEDS=7,100-199 selects seeds.
+Many of them need the packages in `FOR_REFEREE` of xtask/src/test/python.rs.
 """
 
 from __future__ import annotations
 
-import json
+import functools
+import importlib.util
 import os
-from collections import Counter
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from project import Project
-from reuse_projects import Case, State, generate
+from reuse_cases import Case, generate
+from reuse_runs import Copy, Outcome, fail_and_continue
+from reuse_sources import State
+from reuse_verdicts import FIGURES, NEEDLESS, UNAFFECTED, Referee, Verdict
 
-import meson
-from meson.client import Client
-
+# A change of the generator gives each seed another meaning, so choose them again then.
 QUICK_SEEDS = [
-    6,  # a shell script computes the name of a variable
-    9,  # the released folder is in a tuple
-    13,  # outside data changes
-    20,  # only the last script changes
-    21,  # a graph has a cleanup step
-    29,  # a cached step reads settings
-    143,  # a library reads a changed variable
-    195,  # `finally` removes the shared folder
-    393,  # the class of an argument changes
+    48,  # the user edits a database that the step also writes
+    86,  # a cached step reads settings
+    127,  # a graph has a cleanup step
+    200,  # a child process reads changed data
+    771,  # an alert declares that it undoes nothing
+    908,  # only the last script changes
+    1082,  # the class of an argument changes
+    1220,  # the released folder is in a tuple
+    1558,  # the user exports a key, and a cached step imports tqdm
+    1575,  # a library reads a changed variable
+    1947,  # a shell script computes the name of a variable
+    2624,  # outside data changes
+    3272,  # `finally` removes the shared folder
+    3783,  # an alert in `except` follows a step with an effect
+    5450,  # an argument names the file that a child process reads
+    5668,  # the user creates a missing table
+    8661,  # two steps insert into SQLite, and the third fails
+    27403,  # the client changes, and an import sets a variable
 ]
 APART_SEEDS = [
-    4,  # a graph lists a folder
-    69,  # the helpers of two scripts change
-    112,  # `with` removes the shared folder
+    235,  # `with` removes the shared folder
+    1707,  # a graph lists a folder
+    1787,  # the agents get a new version of a package
+    6536,  # the helpers of two scripts change
+    8300,  # the data of a cached step changes, and a step inserts into SQLite
 ]
 WAYS = ("retry", "from", "cache")
-FAILED = "the run fails"
-TIMEOUT_SECONDS = 300
+MAX_NEEDLESS_SHARE = 0.05
+# With fewer unaffected steps, a single project could exceed that share.
+MIN_SAMPLE = 200
 
-# Replaces the package `meson` in a fresh run.
-PLAIN_MESON = """
-    import pathlib, subprocess, sys, types
-
-    def step(**options):
-        return lambda function: function
-
-    workflow = step
-
-    def Script(program, **options):
-        command = [sys.executable, "-S", program] if isinstance(program, str) else program
-
-        def run():
-            subprocess.run(command, check=True)
-            return types.SimpleNamespace(files=pathlib.Path(command[-1]).with_suffix(".txt").read_text())
-
-        return run
-"""
+# The referee shows the warnings of a run with its faults.
+pytestmark = pytest.mark.filterwarnings("ignore:step .* is reused, but ")
 
 # Uses the parts of the package that the projects use.
 WARM_UP = """
@@ -90,103 +91,37 @@ def seeds(quick: list[int]) -> list[int]:
     return quick
 
 
-def fits_a_cluster(seed: int) -> bool:
-    """Agents lack the user's shell and library, and do not compare outside data."""
-    case = generate(seed)
-    has_variables = case.variables(case.before) or case.variables(case.after)
-    needs_laptop = has_variables or any(it.uses_library for it in case.steps)
-    return not needs_laptop and not any(it.is_outside for it in case.changes(case.after))
+class Totals:
+    """The figures of all projects in one place."""
 
+    def __init__(self) -> None:
+        self.projects = self.faulty = 0
+        self.figures: dict[str, Counter] = {it: Counter() for it in WAYS}
+        # The seeds with needless repeats, by Meson's reason.
+        self.causes: dict[str, set[int]] = defaultdict(set)
 
-class Copy:
-    """The files of a case in one folder."""
+    def add(self, seed: int, verdicts: dict[str, Verdict]) -> None:
+        self.projects += 1
+        self.faulty += any(it.faults for it in verdicts.values())
+        for way, verdict in verdicts.items():
+            self.figures[way].update(verdict.figures)
+            if verdict.cause:
+                reason = verdict.cause.split(": ", 1)[-1].partition(";")[0]
+                self.causes[re.sub(r"\d+", "#", re.sub(r"(?<= )/\S*/", "…/", reason))].add(seed)
 
-    def __init__(self, case: Case, root: Path, name: str, url: str) -> None:
-        self.case, self.root, self.name = case, root, name
-        self.project = Project(root / "project", url)
-        self._files: dict[str, str] = {}
-        self._variables: dict[str, str] = {}
-
-    def change_to(self, state: State) -> None:
-        """Writes only the files that differ, as a user does. Clears the log."""
-        files = self.case.files(self.root, self.name, state)
-        for path in (self.root / it for it in self._files.keys() - files.keys()):
-            path.unlink()
-            if not any(path.parent.iterdir()):
-                path.parent.rmdir()
-        changed = {path: text.encode() for path, text in files.items() if self._files.get(path) != text}
-        Project(self.root, "").write({**changed, "log/executions": ""})
-        self._files, self._variables = files, self.case.variables(state)
+    def total(self, figure: str) -> int:
+        return sum(it[figure] for it in self.figures.values())
 
     @property
-    def executions(self) -> list[str]:
-        return (self.root / "log/executions").read_text().split()
+    def needless_share(self) -> float:
+        return self.total(NEEDLESS) / max(1, self.total(UNAFFECTED))
 
-    def submit(self, from_run: str = "") -> meson.Run:
-        printed = self.project.run("python", "flow.py", from_run, path=["../site-packages"], **self._variables)
-        return meson.Run(printed, Client())
-
-    def run_plainly(self, state: State) -> object:
-        """Returns the result without Meson."""
-        self.change_to(state)
-        self.project.write({"meson.py": PLAIN_MESON})
-        command = "python", "-S", "-c", "import flow, json; print(json.dumps(flow.flow()))"
-        variables = {**self._variables, "PYTHONPATH": str(self.root / "site-packages")}
-        if state.is_broken:
-            self.project.error(*command, **variables)
-            return FAILED
-        return json.loads(self.project.run(*command, **variables))
-
-
-def outcome(run: meson.Run) -> tuple[object, str]:
-    """Returns the result, and the reason of a failure."""
-    try:
-        run.wait(TIMEOUT_SECONDS, show=False)
-    except meson.RunFailed as error:
-        return FAILED, str(error)
-    result = run.result
-    return {name: (it / f"{name}.txt").read_text() if isinstance(it, Path) else it for name, it in result.items()}, ""
-
-
-def fail_and_continue(copy: Copy, way: str) -> tuple[object, str, set[str]]:
-    """Returns the outcome of the continued run, and the steps that have succeeded in both runs."""
-    case = copy.case
-    copy.change_to(case.before)
-    failed = copy.submit()
-    result, reason = outcome(failed)
-    first = set(copy.executions)
-    planned = {it.name for it in case.steps[: case.steps.index(case.failing)]}
-    if result != FAILED or step_names(first) != planned:
-        return f"the first run ends after {sorted(first)}, and not in {case.failing.name}", reason, set()
-
-    copy.change_to(case.after)
-    continued = failed.retry() if way == "retry" else copy.submit(failed.id if way == "from" else "")
-    return *outcome(continued), step_names(first & set(copy.executions))
-
-
-def step_names(executions: set[str]) -> set[str]:
-    return {it.partition(".")[0] for it in executions}
-
-
-def unaffected(case: Case, state: State, way: str) -> set[str]:
-    """Returns the steps whose repeat is needless: no change can reach them or an earlier step."""
-    reached = [it for source in case.changes(state) for it in case.readers(source)]
-    if case.lease:
-        # The release has removed the work of the first step.
-        reached.append(case.steps[0])
-    if way == "cache":
-        # A new run writes the shared folder again.
-        reached += [it for it in case.steps if it.reads_scratch]
-    steps = case.steps[: min(map(case.steps.index, [*reached, case.failing]))]
-    return {it.name for it in steps if it.is_cached or way != "cache"}
-
-
-def edits_only_files_of_last_step(case: Case) -> bool:
-    last, changes = case.steps[-1], case.changes(case.after)
-    if case.failure == "typo" and not (case.kind == "scripts" and case.failing is last):
-        return False
-    is_edited = bool(changes) or case.failure == "typo"
-    return is_edited and all(case.has_own_file(it) and case.readers(it) == [last] for it in changes)
+    def __str__(self) -> str:
+        lines = [f"{self.projects} projects, {self.faulty} with a fault, {self.needless_share:.1%} needless repeats"]
+        lines.append("".join(f"{it:>7}" for it in WAYS))
+        lines += ["".join(f"{self.figures[way][it]:7}" for way in WAYS) + f"  {it}" for it in FIGURES]
+        lines += [f"needless in seeds {sorted(seeds)}: {cause}" for cause, seeds in sorted(self.causes.items())]
+        return "\n".join(lines)
 
 
 @pytest.fixture(scope="module")
@@ -198,56 +133,80 @@ def compiled(cluster, tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
+def empty_mlflow(tmp_path_factory):
+    """Returns a function that returns a database of MLflow. It creates the tables once, which takes seconds."""
+    project = Project(tmp_path_factory.mktemp("mlflow"), "")
+
+    @functools.cache
+    def create() -> Path:
+        code = "import mlflow; mlflow.MlflowClient('sqlite:///mlflow.db').get_experiment('0')"
+        project.run("python", "-c", code, MLFLOW_DISABLE_TELEMETRY="true")
+        return project.folder / "mlflow.db"
+
+    return create
+
+
+@pytest.fixture(scope="module")
 def totals(pytestconfig):
-    counts = Counter()
-    yield counts
+    places: dict[str, Totals] = defaultdict(Totals)
+    yield places
     with pytestconfig.pluginmanager.get_plugin("capturemanager").global_and_fixture_disabled():
-        print(f"\n{counts['projects']} projects, {counts['wrong projects']} with a wrong result")
-        for way in WAYS:
-            repeats = f"{counts[way, 'needless']} needless repeats of {counts[way, 'unaffected']} unaffected steps"
-            print(f"{way}: {counts[way, 'wrong']} wrong results, {repeats}")
+        for place, it in places.items():
+            print(f"\n{place}: {it}")
+    for place, it in places.items():
+        if it.total(UNAFFECTED) >= MIN_SAMPLE:
+            assert it.needless_share < MAX_NEEDLESS_SHARE, f"too many needless repeats on {place}"
 
 
 @pytest.mark.parametrize("seed", seeds(QUICK_SEEDS))
-def test_continued_run_equals_fresh_run(seed, cluster, compiled, tmp_path, monkeypatch, totals):
+def test_continued_run_equals_fresh_run(seed, cluster, compiled, empty_mlflow, tmp_path, monkeypatch, totals):
     monkeypatch.setenv("MESON_URL", cluster.url)
-    compare(seed, cluster.url, tmp_path, tmp_path, totals)
-
-
-@pytest.mark.parametrize("seed", list(filter(fits_a_cluster, seeds(APART_SEEDS))))
-def test_continued_run_equals_fresh_run_on_machines(seed, machines, tmp_path, monkeypatch, totals):
-    monkeypatch.setenv("MESON_URL", machines.url)
-    compare(seed, machines.url, tmp_path, machines.shared_folder(), totals)
-
-
-def compare(seed: int, url: str, tmp_path: Path, shared: Path, totals: Counter) -> None:
-    """The projects are in `tmp_path`, and the files around them in `shared`."""
     case = generate(seed)
 
     def copy(name):
-        if shared != tmp_path:
-            for folder in tmp_path, shared:
-                (folder / name).mkdir()
-            (shared / name / "project").symlink_to(tmp_path / name)
-        return Copy(case, shared / name, f"referee-{seed}-{name}", url)
+        return Copy(case, tmp_path / name, f"referee-{seed}-{name}", cluster.url, empty_mlflow)
 
-    fresh = copy("fresh").run_plainly(case.after)
-    fresh_of_retry = fresh if case.retried == case.after else copy("fresh-retry").run_plainly(case.retried)
+    compare(seed, case, copy, totals["one machine"])
+
+
+@pytest.mark.parametrize("seed", seeds(APART_SEEDS))
+def test_continued_run_equals_fresh_run_on_machines(seed, machines, empty_mlflow, tmp_path, monkeypatch, totals):
+    monkeypatch.setenv("MESON_URL", machines.url)
+    case, shared = generate(seed, is_apart=True), machines.shared_folder()
+
+    def copy(name):
+        """The agents see the files around the project, but not the project."""
+        for folder in tmp_path, shared:
+            (folder / name).mkdir()
+        (shared / name / "project").symlink_to(tmp_path / name)
+        return Copy(case, shared / name, f"referee-{seed}-{name}", machines.url, empty_mlflow)
+
+    compare(seed, case, copy, totals["separate machines"])
+
+
+def compare(seed: int, case: Case, copy: Callable[[str], Copy], totals: Totals) -> None:
+    """`copy` returns a new copy of the case with the given name."""
+    if missing := sorted(it for it in case.packages if not importlib.util.find_spec(it)):
+        pytest.skip(f"the project needs {', '.join(missing)}")
+    plain: dict[str, Outcome] = {}
+
+    def run_plainly(state: State) -> Outcome:
+        if repr(state) not in plain:
+            plain[repr(state)] = copy(f"plain-{len(plain)}").run_plainly(state)
+        return plain[repr(state)]
+
+    copies = [copy(it) for it in WAYS]
     with ThreadPoolExecutor() as pool:
-        outcomes = list(pool.map(lambda way: fail_and_continue(copy(way), way), WAYS))
+        outcomes = dict(zip(WAYS, pool.map(fail_and_continue, copies, WAYS)))
+    verdicts = {way: Referee(case, way, *it, run_plainly).decide() for way, it in outcomes.items()}
+    totals.add(seed, verdicts)
 
-    wrong, repeats = [], []
-    for way, (result, reason, repeated) in zip(WAYS, outcomes):
-        state, expected = (case.retried, fresh_of_retry) if way == "retry" else (case.after, fresh)
-        keepable = unaffected(case, state, way)
-        needless = sorted(repeated & keepable)
-        totals.update({(way, "unaffected"): len(keepable), (way, "needless"): len(needless)})
-        if result != expected:
-            totals[way, "wrong"] += 1
-            wrong.append(f"{way}: wrong result\n  continued: {result}\n  fresh:     {expected}\n  {reason}".rstrip())
-        if needless and edits_only_files_of_last_step(case):
-            repeats.append(f"{way}: repeated {', '.join(needless)}, but only the last step reads the edited files")
-    totals.update({"projects": 1, "wrong projects": int(bool(wrong))})
-    if wrong or repeats:
-        head = [f"seed {seed}: {case.kind} project in {tmp_path}", f"edit: {case.describe_edit()}"]
-        pytest.fail("\n".join([*head, *wrong, *repeats]), pytrace=False)
+    lines = []
+    for way, verdict in verdicts.items():
+        if verdict.faults:
+            continued = outcomes[way][1]
+            lines += [f"{way}: {it}" for it in verdict.faults]
+            lines += [f"    Meson: {it}" for it in [*continued.decisions, *continued.warnings]]
+    if lines:
+        head = [f"seed {seed}: {case.kind} project in {copies[0].root.parent}", f"edit: {case.describe_edit()}"]
+        pytest.fail("\n".join([*head, *lines]), pytrace=False)

@@ -43,8 +43,8 @@ pub(crate) struct Options {
     #[arg(long)]
     quick: bool,
     /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch,
-    /// `clusters` those on a busy Slurm and Kubernetes, `cgroups` those in a virtual machine, and
-    /// `differential` generated Python workflows.
+    /// `clusters` those on a busy Slurm and Kubernetes, `cgroups` those in a virtual machine,
+    /// `differential` generated Python workflows, and `reuse-referee` continued runs with real libraries.
     #[arg(long, conflicts_with = "quick")]
     long: bool,
     /// Run the checks, and only the tests that the changes since this commit can affect. Uncommitted ones count too.
@@ -242,8 +242,13 @@ impl TestRun {
             Tool::named("Python packages").map_or(Ok(()), |it| tools.install(it))?;
             self.quiet_suite("generated Python workflows", &tools, python::differential)
         };
+        let reuse = || {
+            self.phases.run(BUILD, rust::build_programs)?;
+            self.quiet_suite("referee for reuse", &Tools::new()?, python::reuse_referee)
+        };
         match filter {
             Some("differential") => differential(),
+            Some("reuse-referee") => reuse(),
             Some("clusters") => clusters(),
             Some("cgroups") => cgroups(),
             Some("callbacks") => callbacks(),
@@ -251,6 +256,7 @@ impl TestRun {
             None => all_passed(vec![
                 self.filtered("long", "_"),
                 differential(),
+                reuse(),
                 all_passed(self.front_ends(&Tools::new()?, python::LARGE).into()),
                 callbacks(),
                 cgroups(),

@@ -47,6 +47,20 @@ const FOR_CALLBACKS: &[&str] = &[
     "tensorboardX",
 ];
 
+/// The libraries of the projects that the referee for reuse generates. Its quick seeds need only pandas and tqdm.
+const FOR_REFEREE: &[&str] = &[
+    "pytest==9.2.0",
+    "pandas==3.1.2",
+    "tqdm==4.70.2",
+    "duckdb==2.0.1",
+    "h5py==3.16.0",
+    "scikit-learn==1.9.1",
+    "mlflow-skinny==3.19.0",
+    // MLflow needs these for SQLite.
+    "sqlalchemy==2.1.10",
+    "alembic==1.20.1",
+];
+
 /// Returns the Python package and the examples that have tests. A system test runs those of the Metaflow extension.
 pub(super) fn folders() -> anyhow::Result<BTreeSet<String>> {
     let files = shell::files()?;
@@ -79,15 +93,22 @@ pub(super) fn some(files: &[&String]) -> anyhow::Result<Command> {
     Ok(pytest)
 }
 
-/// Returns the command that compares `local()` with a coordinator, continued runs with fresh ones, and scripts with `sh`, on more examples.
+/// Returns the command that compares `local()` with a coordinator, and scripts with `sh`, on more examples.
 pub(super) fn differential() -> anyhow::Result<Command> {
     let mut pytest = all(PACKAGE)?;
     pytest
-        .args([
-            "tests/test_differential.py",
-            "tests/test_reuse_referee.py",
-            "tests/test_shell_referee.py",
-        ])
+        .args(["tests/test_differential.py", "tests/test_shell_referee.py"])
+        .env("MESON_EXAMPLES", "3");
+    Ok(pytest)
+}
+
+/// Installs real libraries, and returns the command that compares continued runs with fresh ones on more projects.
+pub(super) fn reuse_referee() -> anyhow::Result<Command> {
+    let venv = cache()?.join("referee");
+    setup::fast_venv(&venv, FOR_REFEREE)?;
+    let mut pytest = pytest(&venv, PACKAGE)?;
+    pytest
+        .arg("tests/test_reuse_referee.py")
         .env("MESON_EXAMPLES", "3");
     Ok(pytest)
 }
