@@ -121,6 +121,8 @@ impl ClusterVersion {
 
     /// A record of reads has keyed digests of the names that may be secrets.
     pub const HIDDEN_NAMES: Self = Self::V6;
+    /// Agents record outside files and packages, and compare them in a task. A retry can be told to keep results.
+    pub const OUTSIDE_READS: Self = Self::V6;
     /// A dynamic function can read the journals of the runs that its run continues.
     pub const EARLIER_JOURNALS: Self = Self::V6;
     /// A refused start of a schedule, a trigger or a backfill is a failed run.

@@ -552,6 +552,9 @@ pub enum StepKind {
 pub const PYTHON_ENVIRONMENT: &str = "python_environment";
 /// The step that reports the interpreter for these packages. For further packages, a number follows.
 pub const PYTHON_PROBE: &str = "python_for_packages";
+
+/// The variable of a step with further options for `sbatch`.
+pub const SBATCH: &str = "MESON_SBATCH";
 /// The variable with the values of a signal.
 pub const SIGNAL: &str = "signal";
 /// The outputs of an approval: the answer, the name of the token, a note, and the time.

@@ -91,8 +91,10 @@ pub fn page(plan: &Plan, records: &dyn Records, attempt: Attempt, seen: u32) -> 
             } if number >= journal.outdated => result(plan, records, id, has_succeeded),
             _ => None,
         };
-        if let Entry::Retried { from } = &*entry {
-            let calls = undone_before(plan, records, number, from.as_deref());
+        if let Entry::Retried { from, reuse } = &*entry {
+            let mut calls = undone_before(plan, records, number, from.as_deref());
+            let kept = Vec::from_iter(reuse.iter().filter_map(|it| callee_of(plan, it)));
+            calls.retain(|it| !kept.contains(&(it.0 as usize)));
             bytes += calls.len() * 8;
             undone.push(calls);
         }
@@ -183,8 +185,7 @@ fn undone_before(
             },
         );
     let entries = Vec::from_iter(entries);
-    let around = from.and_then(|it| plan.loops(plan.step_named(it)?).first());
-    let callee = plan.callees().iter().position(|it| Some(it) == around);
+    let callee = from.and_then(|it| callee_of(plan, it));
     let latest = entries.iter().rev();
     let latest = latest.take_while(|it| !matches!(it, Entry::Retried { .. }));
     let named = latest.filter_map(|it| match it {
@@ -192,7 +193,13 @@ fn undone_before(
         _ => None,
     });
     let first = named.min().unwrap_or(u32::MAX);
-    undone::calls(&entries, |call| call.position >= first)
+    let undone = undone::calls(&entries, |call| call.position >= first);
+    undone.into_keys().collect()
+}
+
+fn callee_of(plan: &Plan, step: &str) -> Option<usize> {
+    let around = plan.loops(plan.step_named(step)?).first()?;
+    plan.callees().iter().position(|it| it == around)
 }
 
 /// Returns a definition with all callees of its run. `None`: a record is damaged.

@@ -44,6 +44,11 @@ pub enum Input {
         instance: Instance,
         taken: Box<Taken>,
     },
+    /// Precedes one of these two if the work may be wrong. It only adds warnings to the run.
+    Doubted {
+        instance: Instance,
+        doubts: Vec<String>,
+    },
     /// The broker queued the attempt's request.
     Requested {
         instance: Instance,
@@ -155,9 +160,12 @@ pub enum Input {
         /// then, this is a repeated request and changes nothing. `None`: always retry.
         #[serde(default)]
         after: Option<u32>,
-        /// See [`Outdated::steps`](super::outdated::Outdated::steps). The actor of the run sets it. Needs cluster version 5.
+        /// The steps whose results stay in spite of changes.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        reuse: Vec<NodeId>,
+        /// The actor of the run sets it.
         #[serde(skip)]
-        outdated: BTreeMap<NodeId, String>,
+        judged: Box<Judged>,
     },
     /// A user starts an ended run again, to repeat some iterations of a loop.
     RetryIterations {
@@ -189,11 +197,34 @@ pub enum Input {
     },
 }
 
+/// What the [judge](super::outdated) says about the results before a retry. Needs cluster version 5.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Judged {
+    /// The steps that run again with all later ones, although they have succeeded. With the reasons.
+    pub outdated: BTreeMap<NodeId, String>,
+    /// The reasons for the others that run again: they follow one of these, or the rules for cleanups repeat them.
+    pub implied: BTreeMap<NodeId, String>,
+    /// The warnings about the others.
+    pub doubts: Vec<(NodeId, String)>,
+}
+
 impl Input {
+    /// Returns a retry that overrules no verdict.
+    #[must_use]
+    pub fn retry(from: Option<NodeId>, after: Option<u32>) -> Self {
+        Self::Retry {
+            from,
+            after,
+            reuse: Vec::new(),
+            judged: Box::default(),
+        }
+    }
+
     /// Returns the cluster version that the events of this input need.
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
+            Self::Retry { reuse, .. } if !reuse.is_empty() => ClusterVersion::OUTSIDE_READS,
             Self::TakenOver { .. } => ClusterVersion::FROM_RUN,
             Self::Returned { .. } => ClusterVersion::WORKER_WINDOWS,
             Self::ForceCancel { .. } => ClusterVersion::FORCED_CANCEL,

@@ -31,7 +31,7 @@ pub struct Call {
     /// Whether the function was handling an exception.
     pub is_in_handler: bool,
     /// The calls whose results it got there, or in a `finally` block. It may have released them. An argument of unknown origin
-    /// may be from any call, so it adds the first one.
+    /// may be from any call, so it adds the first one. A call that undoes nothing names only itself.
     pub releases: Vec<CallId>,
     /// Whether the function has code that must run after a cancellation, such as a `finally` block.
     pub is_guarded: bool,
@@ -65,6 +65,9 @@ pub enum Entry {
     /// A user has retried the run. The function makes all its calls again.
     Retried {
         from: Option<String>,
+        /// The steps whose calls no cleanup has undone, as the user says.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        reuse: Vec<String>,
     },
     /// A user has cancelled the run. The calls that have not ended were killed. Later ones clean up.
     Cancelled,
@@ -209,6 +212,9 @@ pub enum Change {
 impl Change {
     pub(super) fn needs(&self) -> ClusterVersion {
         match self {
+            Self::Appended(Entry::Retried { reuse, .. }) if !reuse.is_empty() => {
+                ClusterVersion::OUTSIDE_READS
+            }
             Self::Appended(Entry::Turn(_) | Entry::Ended { at: Some(_), .. })
             | Self::Suspension(Suspension { timer: Some(_), .. })
             | Self::Warned(_) => ClusterVersion::AWAITING,
@@ -231,7 +237,7 @@ impl Journal {
                 self.calls = self.calls.saturating_add(1);
                 self.is_guarded |= call.is_guarded;
             }
-            Entry::Retried { from } => {
+            Entry::Retried { from, .. } => {
                 (self.outdated, self.calls, self.moments) = (self.entries, 0, 0);
                 (self.is_guarded, self.is_unwinding) = (false, false);
                 self.repeated.clone_from(from);

@@ -38,13 +38,14 @@
 //! * `select`: finds the iterations for a retry. [`compare`]: differences of two runs.
 //! * [`judge`](mod@judge): whether earlier work is still right. It gets [`reads`], and what cleanups have `undone`.
 //! * `reuse`: the key of a cached result. [`outdated`]: the results that a retry does not keep.
+//! * `questions`: the facts that the judge needs. [`preview`]: its verdicts in a dry run.
 //! * [`takeover`], `origin`: the work that a run gets from the run that it continues.
 //! * `scope`, `launch`: collect the variables of expressions, and evaluate those of an attempt.
 //!   `gate`: steps that wait for a signal or a decision. `batches`: pages of results.
 //! * [`journal`](mod@journal), [`calls`]: the calls of a dynamic workflow, and their results.
 //! * [`backlog`]: iterations that wait without an actor and a request.
 //! * `training`: the checkpoint and the scores of a step.
-//! * `decide`: the rules. It uses the other files, and they do not use it.
+//! * `decide`: the rules. It uses the other files, and only `preview` uses it.
 
 mod apply;
 mod artifacts;
@@ -74,6 +75,8 @@ pub mod outdated;
 mod output_cache;
 mod params;
 mod plan;
+pub mod preview;
+mod questions;
 pub mod reads;
 pub mod record;
 pub mod records;
@@ -96,7 +99,7 @@ pub use effects::{effects, recover};
 pub use event::{LateReport, RunEvent};
 pub use failure::{Failure, FailureCause, FailureClass};
 pub use gate::{AwaitedSignal, Decision, Gate, gate};
-pub use input::{Input, Outcome, Taken};
+pub use input::{Input, Judged, Outcome, Taken};
 pub use key::{Family, RecordKey, Scan};
 pub use launch::ARTIFACT_ID_BYTES;
 pub use launch::{Allocation, allocation, launch_spec};
@@ -104,6 +107,7 @@ pub use origin::{Origin, RunCode, StepCode};
 pub use output_cache::OutputCache;
 pub use params::Params;
 pub use plan::Plan;
+pub use questions::Questions;
 pub use reads::Reads;
 pub use record::{
     AttemptPlacement, Pause, Record, RunHeader, RunState, RunStatus, StepState, TaskPlacement,

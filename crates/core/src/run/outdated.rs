@@ -1,116 +1,189 @@
 //! Finds the results that a retry must not keep. The code and the files of a run stay the same, but its machine can change.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::judge::{Present, Subject, Verdict, Wish, Work, judge};
+use super::input::Judged;
+use super::judge::{OwnChanges, Present, Site, Subject, Verdict, Wish, Work, judge};
 use super::key::RecordKey;
 use super::plan::Plan;
-use super::reads::Reads;
 use super::record::{Record, StepRecord};
 use super::records::MemoryRecords;
-use super::state::{State, header, reads_of, status};
-use super::takeover::{Calls, precedes, takes_over};
+use super::state::{State, all_reads, header, reads_of, status};
+use super::takeover::{Calls, precedes, released, takes_over};
 use crate::ids::{Instance, NodeId};
 
-/// The steps that a retry repeats although they have succeeded.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Outdated {
-    /// With the reasons.
-    pub steps: BTreeMap<NodeId, String>,
-    /// A step that would lose its checkpoint by that.
-    pub loses_checkpoint: Option<NodeId>,
+/// A retry of a run that has ended.
+pub struct Retry<'a> {
+    pub plan: &'a Plan,
+    pub records: &'a MemoryRecords,
+    /// See [`Input::Retry`](super::Input::Retry).
+    pub from: Option<NodeId>,
+    pub reuse: &'a [NodeId],
 }
 
-/// Returns all records of attempts in a run.
-pub fn all_reads(records: &MemoryRecords) -> impl Iterator<Item = &Reads> {
-    records.iter().filter_map(|(_, record)| match record {
-        Record::Reads(reads) => Some(&**reads),
-        _ => None,
-    })
-}
-
-/// Judges the results of a run that has ended.
-#[must_use]
-pub fn outdated(plan: &Plan, records: &MemoryRecords, present: &Present) -> Outdated {
-    let (state, calls) = (State::new(plan, records), Calls::of(records, false));
-    let ended_at = status(records).and_then(|it| it.finished_at);
-    let present = &Present {
-        ended_at,
-        ..present.clone()
-    };
-    let origin = header(records).and_then(|it| it.from.clone());
-    let removers = Vec::from_iter(all_reads(records).filter(|it| !it.removed.is_empty()));
-    // The run has ended with its own changes, so they do not count.
-    let mut is_foreign = BTreeMap::new();
-    for (path, stamp) in &present.stamps {
-        let found = match stamp.changed_at {
-            Some(at) => Some(at) >= ended_at,
-            None => {
-                let hidden = present.key.as_ref().map(|it| it.hide(path));
-                let mut forms = hidden.iter().chain([path]);
-                !forms.any(|path| removers.iter().any(|it| it.removed.covers(path)))
-            }
+impl Retry<'_> {
+    /// Judges the results of the run.
+    #[must_use]
+    pub fn judge(&self, present: &Present) -> Judged {
+        let ended_at = status(self.records).and_then(|it| it.finished_at);
+        let own = OwnChanges::of(all_reads(self.records), ended_at, true);
+        let present = &Present {
+            files: Some(Arc::default()),
+            own: Some(Arc::new(own)),
+            ..present.clone()
         };
-        is_foreign.insert(path, found);
+        let state = State::new(self.plan, self.records);
+        let (calls, header) = (Calls::of(self.records, false), header(self.records));
+        let origin = header.as_ref().and_then(|it| it.from.as_deref());
+        let owner = header.as_ref().map(|it| it.owner.clone());
+        let (owner, mut found) = (owner.unwrap_or_default(), Judged::default());
+        let mut doubts = BTreeSet::new();
+        for (at, _) in self.steps(&state).filter(|(_, it)| it.state.is_success()) {
+            let Some(step) = self.plan.step(at.node).filter(|it| takes_over(it)) else {
+                continue;
+            };
+            let has_ids = step.cache.is_none() && !step.produces.is_empty();
+            let is_wished = self.reuse.contains(&at.node);
+            if has_ids || calls.is_replaced(self.plan, at) || found.outdated.contains_key(&at.node)
+            {
+                continue;
+            }
+            // The rules for cleanups repeat these, and keep later checkpoints.
+            let of_graph = released(self.plan, at.node).filter(|_| awaits_cleanup(&state, at));
+            let of_call = calls.undone(self.plan, at).filter(|_| !is_wished);
+            let remedy = |why| format!("{why}; to keep its result, use --reuse {}", step.name);
+            if let Some(why) = of_graph.or(of_call.map(remedy)) {
+                // The cache still has the result of a call.
+                if step.cache.is_none() || self.plan.function().is_none() {
+                    found.implied.entry(at.node).or_insert(why);
+                }
+                continue;
+            }
+            let was_wished = origin.is_some_and(|it| it.reuse.contains(&step.name));
+            let reads = reads_of(self.records, at).filter(|_| !is_wished && !was_wished);
+            let Some(mut reads) = reads else { continue };
+            let site = &Site::of(self.plan, step, &owner);
+            if step.cache.is_some() {
+                reads.written.clear();
+            } else if !awaits_cleanup(&state, at) {
+                reads.written.retain(|it| present.is_foreign(site, it));
+            }
+            let subject = Subject {
+                work: Work::Result,
+                site,
+                is_observed: true,
+                is_analyzed: None,
+            };
+            let changes = present.changes(&reads, &subject);
+            match judge(Work::Result, &changes, Wish::None) {
+                Verdict::Repeat(why) => drop(found.outdated.insert(at.node, remedy(why))),
+                Verdict::Keep(all) | Verdict::Resume(all) => {
+                    doubts.extend(all.into_iter().map(|it| (at.node, it)));
+                }
+            }
+        }
+        self.add_followers(&state, &calls, &mut found);
+        doubts.retain(|it| self.cause_of_repeat(&found, it.0).is_none());
+        found.doubts = doubts.into_iter().collect();
+        found
     }
-    let steps = || {
-        records.iter().filter_map(|entry| match entry {
+
+    /// Names the finished steps with effects that run again after an outdated one.
+    fn add_followers(&self, state: &State<'_>, calls: &Calls, found: &mut Judged) {
+        let position = |at: &Instance| calls.position(self.plan, at);
+        let outdated = self
+            .steps(state)
+            .filter(|it| found.outdated.contains_key(&it.0.node));
+        let first_call = outdated
+            .filter_map(|(at, _)| Some((position(at)?, at.node)))
+            .min();
+        for (at, _) in self.steps(state).filter(|(_, it)| it.state.is_success()) {
+            let step = self.plan.step(at.node);
+            let has_effects = step.is_some_and(|it| takes_over(it) && !it.has_own_key());
+            if !has_effects || found.implied.contains_key(&at.node) {
+                continue;
+            }
+            let first = match first_call {
+                Some((from, node)) => (position(at) >= Some(from)).then_some(node),
+                None => {
+                    (found.outdated.keys().copied()).find(|it| precedes(self.plan, *it, at.node))
+                }
+            };
+            if let Some(first) = first.and_then(|it| self.plan.step(it)) {
+                let why = format!("it follows step {}", first.name);
+                found.implied.insert(at.node, why);
+            }
+        }
+    }
+
+    pub(super) fn steps<'s>(
+        &'s self,
+        state: &'s State<'s>,
+    ) -> impl Iterator<Item = (&'s Instance, &'s StepRecord)> {
+        self.records.iter().filter_map(|entry| match entry {
             (RecordKey::Instance(at), Record::Step(it)) if state.is_valid(at, it.generation) => {
                 Some((at, it))
             }
             _ => None,
         })
-    };
-    let mut found = Outdated::default();
-    for (at, _) in steps().filter(|(_, it)| it.state.is_success()) {
-        let Some(step) = plan.step(at.node).filter(|it| takes_over(it)) else {
-            continue;
-        };
-        let has_ids = step.cache.is_none() && !step.produces.is_empty();
-        // The rules for cleanups repeat these, and keep later checkpoints.
-        let is_released = !plan.releases(at.node).is_empty() && awaits_cleanup(&state, at);
-        let is_wished = origin
-            .as_ref()
-            .is_some_and(|it| it.reuse.contains(&step.name));
-        if has_ids
-            || is_wished
-            || is_released
-            || !calls.is_kept(plan, at)
-            || found.steps.contains_key(&at.node)
-        {
-            continue;
-        }
-        let Some(mut reads) = reads_of(records, at) else {
-            continue;
-        };
-        let counts = |path: &String| is_foreign.get(path).is_none_or(|it| *it);
-        reads.outside.retain(|path, _| counts(path));
-        if step.cache.is_some() {
-            reads.written.clear();
-        } else if !awaits_cleanup(&state, at) {
-            reads.written.retain(counts);
-        }
-        let subject = Subject {
-            work: Work::Result,
-            is_analyzed: None,
-        };
-        let changes = present.changes(&reads, &subject);
-        if let Verdict::Repeat(why) = judge(Work::Result, &changes, Wish::None) {
-            found.steps.insert(at.node, why);
-        }
     }
-    let has_checkpoint = |it: &StepRecord| {
-        !it.state.is_success() && (it.training.as_ref()).is_some_and(|it| !it.folders.is_empty())
-    };
-    let follows = |node: NodeId| {
-        let is_after = |first: &NodeId| {
-            *first == node || plan.function().is_some() || precedes(plan, *first, node)
+
+    /// Returns the step from which on the retry repeats all, if `node` is among these.
+    pub(super) fn cause_of_repeat(&self, judged: &Judged, node: NodeId) -> Option<NodeId> {
+        let mut starts = self.from.into_iter().chain(judged.outdated.keys().copied());
+        starts.find(|&first| match self.plan.function() {
+            // Callees have the order of their first calls.
+            Some(_) => first <= node,
+            None => first == node || precedes(self.plan, first, node),
+        })
+    }
+
+    /// Returns why the retry must not start.
+    #[must_use]
+    pub fn refusal(&self, judged: &Judged) -> Option<String> {
+        let name = |node| Some(&self.plan.step(node)?.name);
+        for &node in self.reuse {
+            let step = name(node)?;
+            let problem = match (
+                self.cause_of_repeat(judged, node),
+                judged.implied.get(&node),
+            ) {
+                (Some(first), _) if Some(first) == self.from => {
+                    format!(
+                        "`--from {}` repeats it; remove one of the two options",
+                        name(first)?
+                    )
+                }
+                (Some(first), _) => format!(
+                    "it follows step {0}, which runs again; add `--reuse {0}`",
+                    name(first)?
+                ),
+                (None, Some(why)) => format!(
+                    "{why}; repeat your `mesonctl run` with `--from {} --reuse {step}`",
+                    header(self.records)?.id
+                ),
+                (None, None) => continue,
+            };
+            return Some(format!("cannot reuse step {step}: {problem}"));
+        }
+        // A checkpoint can be the work of days, so only the user gives it up.
+        let has_checkpoint = |it: &StepRecord| {
+            let training = it.training.as_ref();
+            !it.state.is_success() && training.is_some_and(|it| !it.folders.is_empty())
         };
-        found.steps.keys().any(is_after)
-    };
-    let loser = steps().find(|(at, it)| has_checkpoint(it) && follows(at.node));
-    found.loses_checkpoint = loser.map(|(at, _)| at.node);
-    found
+        let (&first, why) = (judged.outdated.first_key_value()).filter(|_| self.from.is_none())?;
+        let state = State::new(self.plan, self.records);
+        let is_lost =
+            |node| self.plan.function().is_some() || self.cause_of_repeat(judged, node).is_some();
+        let mut steps = self.steps(&state);
+        let (loser, _) = steps.find(|(at, it)| has_checkpoint(it) && is_lost(at.node))?;
+        let (step, loser) = (name(first)?, name(loser.node)?);
+        Some(format!(
+            "cannot retry the run: step {step} must run again ({why}), and step {loser} would lose its checkpoint; to accept \
+             that, retry with `--from {step}`"
+        ))
+    }
 }
 
 /// Returns whether a cleanup step follows the instance, and the retry continues work before that cleanup.

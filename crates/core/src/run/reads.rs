@@ -68,10 +68,28 @@ impl Paths {
     }
 }
 
+/// How much a record knows about the files outside of the project.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Extent {
+    /// The step ran in a container, with an executor of release 0.5, or below cluster version 6.
+    #[default]
+    Unknown,
+    /// A program or a native library may have read and written others.
+    Partial,
+    Whole,
+}
+
+impl Extent {
+    fn is_unknown(&self) -> bool {
+        *self == Self::Unknown
+    }
+}
+
 /// The record of an attempt. It has names and stamps, and no value of a variable. Storing it needs cluster version 5.
 /// Any name can be [hidden](super::name_key).
 ///
-/// The fields from `shell` on are set only for `mesond dev`, because other coordinators cannot see what their agents see.
+/// Only `mesond dev` gives steps a `shell` with `variables`. On a cluster, the fields after these need cluster version 6.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Reads {
@@ -87,7 +105,7 @@ pub struct Reads {
     /// Identifies the variables of the user's shell at that time. Empty: unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub shell: String,
-    /// The variables of that shell which it has read, or [`Self::ALL`].
+    /// The variables of that shell which it has read, [`Self::ALL`] or [`Self::LISTED`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub variables: BTreeSet<String>,
     /// The first imported file of each installed package, with its stamp.
@@ -102,11 +120,18 @@ pub struct Reads {
     /// The absolute paths that it may have deleted or moved away.
     #[serde(skip_serializing_if = "Paths::is_empty")]
     pub removed: Paths,
+    /// The hidden paths that it has changed, each with a keyed digest of the stamp that it has left. [`Self::ALL`]: also others.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub changed: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Extent::is_unknown")]
+    pub extent: Extent,
 }
 
 impl Reads {
     /// Stands for all variables, or all parameters.
     pub const ALL: &'static str = "*";
+    /// Stands for the variables that were set at that time.
+    pub const LISTED: &'static str = "**";
     /// Among the variables, the path of the program with this name.
     pub const INTERPRETER: &'static str = "python3";
 
@@ -125,6 +150,20 @@ impl Reads {
     pub fn add_unseen_program(&mut self) {
         (self.probed, self.removed) = (Paths::all(), Paths::all());
         self.variables.insert(Self::ALL.to_owned());
+    }
+
+    /// Notes a path that the attempt has changed, and the stamp that it has left.
+    pub fn add_change(&mut self, path: &str, stamp: &str, key: &NameKey) {
+        match self.changed.len() < MAX_ENTRIES {
+            true => self.changed.insert(key.hide(path), key.digest(stamp)),
+            false => self.changed.insert(Self::ALL.to_owned(), String::new()),
+        };
+    }
+
+    /// Returns the paths whose present state the judge needs.
+    pub fn stamped(&self) -> impl Iterator<Item = &String> {
+        let all = self.outside.keys().chain(self.packages.keys());
+        all.chain(&self.written).filter(|it| it.starts_with('/'))
     }
 
     /// Adds the outside data and the variables of the checkpoint that this attempt has continued. Its own stamps come first.

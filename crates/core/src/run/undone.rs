@@ -64,13 +64,13 @@ pub(super) fn by_node(definition: &Definition) -> BTreeMap<NodeId, Vec<Release>>
     found
 }
 
-/// Returns the calls of a journal that have succeeded, and must run again because of a cleanup.
+/// Returns the calls of a journal that have succeeded, and must run again because of a cleanup. Each has that cleanup.
 ///
 /// `repeats` says whether a call runs again for another reason. That undoes a cleanup around it.
 pub(super) fn calls<'e>(
     journal: impl IntoIterator<Item = &'e Entry>,
     repeats: impl Fn(&Call) -> bool,
-) -> BTreeSet<CallId> {
+) -> BTreeMap<CallId, CallId> {
     let (mut calls, mut succeeded) = (Vec::new(), BTreeSet::new());
     for entry in journal {
         match entry {
@@ -85,34 +85,42 @@ pub(super) fn calls<'e>(
     calls.sort_by_key(|it| it.position);
     let places = BTreeMap::from_iter(calls.iter().enumerate().map(|(at, it)| (it.id, at)));
     let cleans_up = |call: &Call| call.is_in_handler || !call.releases.is_empty();
-    // From a source to its cleanup. Those that overlap are one.
-    let mut spans: Vec<RangeInclusive<usize>> = Vec::new();
+    // From a source to its cleanup. Those that overlap are one, with the cleanup that reaches furthest back.
+    let mut spans: Vec<(RangeInclusive<usize>, CallId)> = Vec::new();
     for (at, call) in calls.iter().enumerate().filter(|(_, it)| cleans_up(it)) {
         // Without a known source, it may have released anything.
         let sources = call.releases.iter().map(|it| places.get(it).copied());
-        let mut first = sources.min().flatten().unwrap_or(0).min(at);
-        while let Some(inner) = spans.pop_if(|it| *it.end() >= first) {
-            first = first.min(*inner.start());
+        let (mut first, mut widest) = (sources.min().flatten().unwrap_or(0).min(at), call.id);
+        while let Some((inner, cleanup)) = spans.pop_if(|it| *it.0.end() >= first) {
+            if *inner.start() <= first {
+                (first, widest) = (*inner.start(), cleanup);
+            }
         }
-        spans.push(first..=at);
+        spans.push((first..=at, widest));
     }
     let is_repeated =
         |call: &&Call| !cleans_up(call) && (!succeeded.contains(&call.id) || repeats(call));
     // The function has failed or was cancelled in this one.
     let is_open =
         |span: &RangeInclusive<usize>| calls[*span.end()..].iter().all(|it| it.is_in_handler);
-    spans.retain(|it| is_open(it) || calls[it.clone()].iter().any(is_repeated));
-    if spans.is_empty() {
-        return BTreeSet::new();
-    }
-    // The function may still make a call from before an earlier retry, and its place is unknown.
-    let is_undone = |id: &CallId| {
-        places.get(id).is_none_or(|at| {
-            let next = spans.partition_point(|it| it.end() < at);
-            spans.get(next).is_some_and(|it| it.contains(at))
-        })
+    spans.retain(|(it, _)| is_open(it) || calls[it.clone()].iter().any(is_repeated));
+    // A cleanup that names itself as its source has declared that it undoes nothing.
+    let is_wide = |at: &usize| calls[*at].releases != [calls[*at].id];
+    let wide = spans
+        .iter()
+        .find(|(it, _)| it.clone().any(|at| is_wide(&at)));
+    let cleanup_of = |id: &CallId| match places.get(id) {
+        Some(at) => {
+            let next = spans.get(spans.partition_point(|it| it.0.end() < at));
+            next.filter(|it| it.0.contains(at)).map(|it| it.1)
+        }
+        // The function may still make a call from before an earlier retry, and its place is unknown.
+        None => wide.map(|it| it.1),
     };
-    succeeded.into_iter().filter(is_undone).collect()
+    let undone = succeeded.into_iter();
+    undone
+        .filter_map(|id| Some((id, cleanup_of(&id)?)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -144,13 +152,15 @@ mod tests {
             ]
         });
         let found = calls(&Vec::from_iter(entries), |_| false);
-        found.into_iter().map(|it| it.0).collect()
+        found.into_keys().map(|it| it.0).collect()
     }
 
     #[test]
     fn cleanup_undoes_the_calls_from_its_source_on() {
         assert_eq!(undone("ok, ok, ok, failed, handler 1"), [1, 2, 4]);
         assert_eq!(undone("ok, ok, failed, handler"), [0, 1, 3]);
+        assert_eq!(undone("ok, ok, failed, handler 3"), [3]);
+        assert_eq!(undone("ok, ok, finally 0, handler 3"), [0, 1, 2, 3]);
         assert_eq!(undone("ok, ok, finally 0, failed"), [0; 0]);
         assert_eq!(
             undone("ok, finally 0, ok, failed, finally 2, failed"),

@@ -43,11 +43,7 @@ fn cancelled_run_ends_with_its_last_attempt() {
 fn a_repeated_retry_changes_nothing() {
     let mut world = World::begin(step("a").define());
     world.fail("a", FailureClass::Step);
-    let retry = Input::Retry {
-        from: None,
-        after: Some(0),
-        outdated: Default::default(),
-    };
+    let retry = Input::retry(None, Some(0));
     assert_eq!(world.feed(retry.clone()).len(), 2);
     assert_eq!(world.try_feed(retry.clone()), Ok(Vec::new()), "it runs");
     world.fail("a", FailureClass::Step);

@@ -7,11 +7,7 @@ use meson_core::run::{Input, Outcome};
 use serde_json::Value;
 
 pub(crate) fn retry(from: Option<NodeId>) -> Input {
-    Input::Retry {
-        from,
-        after: None,
-        outdated: Default::default(),
-    }
+    Input::retry(from, None)
 }
 
 pub(crate) fn running(instance: Instance, attempt: Attempt) -> Input {

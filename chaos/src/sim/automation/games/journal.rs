@@ -51,7 +51,7 @@ impl Journal {
                 self.states.insert(id, state);
             }
             Entry::Turn(turn) => self.moments.extend(turn.moments.iter().map(|it| it[1])),
-            Entry::Retried { from } => self.retry(from, &undone.next().unwrap_or_default()),
+            Entry::Retried { from, .. } => self.retry(from, &undone.next().unwrap_or_default()),
             Entry::Cancelled => self
                 .states
                 .values_mut()

@@ -14,6 +14,7 @@ use crate::run::input::Outcome;
 use crate::run::journal::{
     Call, CallId, Cause, Change, Entry, Request, StoredCallee, Suspension, Turn,
 };
+use crate::run::judge::doubts;
 use crate::run::key::{Family, Scan};
 use crate::run::limits;
 use crate::run::plan::Plan;
@@ -56,7 +57,9 @@ impl Transition<'_> {
             }
             Request::Warn(text) => {
                 let text = truncate(text, limits::REASON_BYTES).replace(char::is_control, " ");
-                if journal.warnings.len() < limits::WARNINGS && !journal.warnings.contains(&text) {
+                let others = journal.warnings.iter().filter(|it| !doubts::is_doubt(it));
+                let has_room = others.count() < limits::WARNINGS && !doubts::is_doubt(&text);
+                if has_room && !journal.warnings.contains(&text) {
                     self.change(instance, Change::Warned(text));
                 }
             }
@@ -107,6 +110,15 @@ impl Transition<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Warns that the work of a step is kept, and may be wrong.
+    pub(super) fn doubt(&mut self, instance: &Instance, doubt: &str) {
+        let doubt = truncate(doubt, limits::REASON_BYTES).replace(char::is_control, " ");
+        let (step, known) = (self.plan.step(instance.node), journal(&self.records));
+        if let Some(text) = step.and_then(|it| doubts::next(&known.warnings, it, &doubt)) {
+            self.change(instance, Change::Warned(text));
+        }
     }
 
     fn take_turn(&mut self, function: &Instance, turn: &Turn) -> Result<(), Rejected> {
@@ -379,10 +391,14 @@ impl Transition<'_> {
     }
 
     /// Adds a retry to the journal. Does nothing in a graph workflow.
-    pub(super) fn retry_calls(&mut self, from: Option<NodeId>) {
+    pub(super) fn retry_calls(&mut self, from: Option<NodeId>, reuse: &[NodeId]) {
         if let Some(function) = self.plan.function() {
-            let from = from.and_then(|it| Some(self.plan.step(it)?.name.clone()));
-            self.change(&function, Change::Appended(Entry::Retried { from }));
+            let name = |node: NodeId| Some(self.plan.step(node)?.name.clone());
+            let entry = Entry::Retried {
+                from: from.and_then(name),
+                reuse: reuse.iter().copied().filter_map(name).collect(),
+            };
+            self.change(&function, Change::Appended(entry));
         }
     }
 

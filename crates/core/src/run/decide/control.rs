@@ -1,11 +1,10 @@
 //! Handles requests for the run as a whole: start, continue, cancel and retry.
 
-use std::collections::BTreeMap;
-
 use super::{Rejected, Task, Transition, truncate};
 use crate::definition::NodeKind;
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::run::event::RunEvent;
+use crate::run::input::Judged;
 use crate::run::key::{Family, RecordKey, Scan};
 use crate::run::limits;
 use crate::run::record::{KillReason, PartialRetry, Record, RunState, RunStatus, Todo, Work};
@@ -206,8 +205,10 @@ impl Transition<'_> {
         status: &RunStatus,
         mut from: Option<NodeId>,
         after: Option<u32>,
-        outdated: &BTreeMap<NodeId, String>,
+        reuse: &[NodeId],
+        judged: &Judged,
     ) -> Result<(), Rejected> {
+        let outdated = &judged.outdated;
         if after.is_some_and(|after| after < status.generation) {
             return Ok(());
         }
@@ -255,11 +256,16 @@ impl Transition<'_> {
             only: None,
             at: self.now,
         });
-        if !outdated.is_empty() || self.records.get(&RecordKey::Outdated).is_some() {
-            let steps = outdated.clone().into_iter().collect();
+        let mut steps = judged.implied.clone();
+        steps.extend(outdated.clone());
+        if !steps.is_empty() || self.records.get(&RecordKey::Outdated).is_some() {
+            let steps = steps.into_iter().collect();
             self.emit(RunEvent::ResultsOutdated { steps });
         }
-        self.retry_calls(from);
+        for (step, doubt) in &judged.doubts {
+            self.doubt(&Instance::new(*step, IterPath::default()), doubt);
+        }
+        self.retry_calls(from, reuse);
         self.enter_again(status);
         Ok(())
     }

@@ -177,8 +177,15 @@ impl Transition<'_> {
             Input::Retry {
                 from,
                 after,
-                outdated,
-            } => self.retry(&status, *from, *after, outdated)?,
+                reuse,
+                judged,
+            } => self.retry(&status, *from, *after, reuse, judged)?,
+            Input::Doubted { instance, doubts } => {
+                self.check(instance, Attempt(0))?;
+                if self.is_looking(instance) {
+                    doubts.iter().for_each(|it| self.doubt(instance, it));
+                }
+            }
             Input::RetryIterations {
                 selection,
                 from,

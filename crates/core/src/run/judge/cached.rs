@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Present, Subject, Verdict, Wish, Work, judge};
+use super::{Present, Site, Subject, Verdict, Wish, Work, judge};
 use crate::definition::Step;
 use crate::run::name_key::NameKey;
+use crate::run::plan::Plan;
 use crate::run::reads::Reads;
 use crate::run::record::RunHeader;
 use crate::run::result::{differing, digest};
@@ -26,6 +27,7 @@ pub struct Provenance {
 /// A step with `cache = True` in its run.
 #[derive(Debug, Clone)]
 pub struct Cached {
+    pub site: Site,
     is_function: bool,
     has_version: bool,
     /// The files in its key.
@@ -37,10 +39,11 @@ pub struct Cached {
 impl Cached {
     /// Returns `None` without `cache`. Then only the ids of its artifacts count.
     #[must_use]
-    pub fn of(step: &Step, header: &Arc<RunHeader>) -> Option<Self> {
+    pub fn of(plan: &Plan, step: &Step, header: &Arc<RunHeader>) -> Option<Self> {
         let cache = step.cache.as_ref()?;
         let names = header.params.keys();
         Some(Self {
+            site: Site::of(plan, step, &header.owner),
             is_function: step.is_function(),
             has_version: cache.version.is_some(),
             files: cache
@@ -93,14 +96,14 @@ impl Cached {
         let is_analyzed = has_modules || !self.files.is_empty();
         let subject = Subject {
             work: Work::Result,
+            site: &self.site,
+            is_observed: provenance.is_some(),
             is_analyzed: is_analyzed.then_some(&is_in_key),
         };
         let mut unknown = Reads::unknown();
         unknown.variables.clear();
         let reads = provenance.map_or(&unknown, |it| &it.reads);
         let mut changes = present.changes(reads, &subject);
-        // `cache = True` declares that the step has no effects.
-        changes.undone = None;
         let then = provenance.map(|it| it.parameters.clone());
         let now = self.parameters(reads, present.key.as_ref());
         let differing = differing(&then.unwrap_or_default(), &now);

@@ -1,4 +1,4 @@
-//! Decides whether earlier work of a step is still right. In doubt, the step runs again.
+//! Decides whether earlier work of a step is still right. A repeat can be wrong too, so work that stays in doubt gets a warning.
 //!
 //! ```text
 //!   key of the step ──────────────┐
@@ -10,16 +10,23 @@
 //! | the work is in | caller |
 //! |---|---|
 //! | the cache | [`Cached`] |
-//! | the same run, before a retry | [`outdated`](super::outdated::outdated) |
+//! | the same run, before a retry | [`outdated`](super::outdated) |
 //! | the run that `--from` names | [`takeover`](super::takeover) |
 //!
 //! docs/reference/reuse.md has the rules for users.
 
 mod cached;
+pub(super) mod doubts;
+mod outside;
+mod own;
 mod present;
+mod site;
 
 pub use self::cached::{Cached, Provenance};
-pub use self::present::{Change, Files, Present, Stamp, Subject};
+pub use self::doubts::Doubts;
+pub use self::own::OwnChanges;
+pub use self::present::{Change, Files, Present, Subject};
+pub use self::site::{Sight, Sights, Site, Stamp};
 use super::result::Reuse;
 
 /// The reason for [`Wish::Repeat`].
@@ -36,6 +43,10 @@ pub struct Changes {
     pub shape: Vec<String>,
     /// Why the effects of the step may be gone. The same work restores them, so later steps are not concerned.
     pub undone: Option<String>,
+    /// Whether one of them is on the machine, so that the user has not made it in the workflow.
+    pub is_of_machine: bool,
+    /// These repeat nothing.
+    pub doubts: Doubts,
 }
 
 impl Changes {
@@ -50,6 +61,16 @@ impl Changes {
         self.inputs.extend(other.inputs);
         self.shape.extend(other.shape);
         self.undone = self.undone.take().or(other.undone);
+        self.is_of_machine |= other.is_of_machine;
+        self.doubts.extend(other.doubts);
+    }
+
+    /// Adds to the reason for a repeat how to avoid it, if the user may not have meant to cause it.
+    pub(super) fn with_remedy(&self, why: String, step: &str) -> String {
+        match why != ASKED && (self.is_of_machine || !self.alter_work()) {
+            true => format!("{why}; to keep its result, use --reuse {step}"),
+            false => why,
+        }
     }
 
     fn reason(&self) -> String {
@@ -76,8 +97,8 @@ pub enum Wish {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    Keep,
-    Resume,
+    Keep(Doubts),
+    Resume(Doubts),
     /// With the reason.
     Repeat(String),
 }
@@ -86,14 +107,17 @@ pub enum Verdict {
 pub fn judge(work: Work, changes: &Changes, wish: Wish) -> Verdict {
     match (work, wish) {
         (_, Wish::Repeat) => Verdict::Repeat(ASKED.to_owned()),
-        (Work::Result, Wish::Reuse) => Verdict::Keep,
+        (Work::Result, Wish::Reuse) => Verdict::Keep(Doubts::new()),
         (Work::Result, _) if changes.alter_work() => Verdict::Repeat(changes.reason()),
-        (Work::Result, _) => (changes.undone.clone()).map_or(Verdict::Keep, Verdict::Repeat),
+        (Work::Result, _) => match &changes.undone {
+            Some(why) => Verdict::Repeat(why.clone()),
+            None => Verdict::Keep(changes.doubts.clone()),
+        },
         (Work::Checkpoint, _) if !changes.shape.is_empty() => Verdict::Repeat(changes.reason()),
         (Work::Checkpoint, Wish::None) if !changes.inputs.is_empty() => Verdict::Repeat(format!(
             "{}; to continue from its checkpoint anyway, use --keep-checkpoints or keep_checkpoints=True",
             Reuse::reason(changes.inputs.clone())
         )),
-        (Work::Checkpoint, _) => Verdict::Resume,
+        (Work::Checkpoint, _) => Verdict::Resume(changes.doubts.clone()),
     }
 }

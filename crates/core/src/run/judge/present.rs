@@ -1,12 +1,14 @@
 //! Compares the record of an attempt with the present.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::outside::{Outside, add_file, unrecorded};
+use super::own::OwnChanges;
+use super::site::{Sights, Site};
 use super::{Changes, Verdict, Wish, Work, judge};
-use crate::run::name_key::{NameKey, Search, code_ending, shown};
+use crate::run::name_key::{NameKey, Search};
 use crate::run::reads::{Paths, Reads};
-use crate::units::Timestamp;
 
 /// Clients add these to a bundle for Meson itself.
 const OWN: [&str; 2] = [".meson-calls/", ".meson-path"];
@@ -18,17 +20,27 @@ pub enum Change {
     Removed,
 }
 
+impl Change {
+    /// Returns the names whose values differ.
+    #[must_use]
+    pub fn all<T: PartialEq>(
+        old: &BTreeMap<String, T>,
+        new: &BTreeMap<String, T>,
+    ) -> BTreeMap<String, Self> {
+        let change = |name: &String| match (old.get(name), new.get(name)) {
+            (None, _) => Some(Self::Added),
+            (_, None) => Some(Self::Removed),
+            (old, new) => (old != new).then_some(Self::Edited),
+        };
+        let names = old.keys().chain(new.keys());
+        names
+            .filter_map(|it| Some((it.clone(), change(it)?)))
+            .collect()
+    }
+}
+
 /// The files that differ between two bundles. `None`: they cannot be compared.
 pub type Files = Option<Arc<BTreeMap<String, Change>>>;
-
-/// The state of a path outside of the project.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stamp {
-    /// Differs after a change.
-    pub text: String,
-    /// `None`: the path does not exist.
-    pub changed_at: Option<Timestamp>,
-}
 
 /// Facts about now. A fact that is missing counts as a change.
 #[derive(Debug, Clone, Default)]
@@ -37,16 +49,19 @@ pub struct Present {
     /// Whether steps get the variables of the user's shell.
     pub has_shell: bool,
     /// For each [`Reads::shell`], the variables that differ. The empty name has those for attempts without a record.
-    pub variables: BTreeMap<String, BTreeSet<String>>,
-    pub stamps: BTreeMap<String, Stamp>,
-    /// The end of the run that has done the work. It has not made any later change.
-    pub ended_at: Option<Timestamp>,
+    pub variables: BTreeMap<String, BTreeMap<String, Change>>,
+    pub sights: BTreeMap<Site, Sights>,
+    /// Those of the run that has done the work. `None`: the work is in the cache.
+    pub own: Option<Arc<OwnChanges>>,
     pub key: Option<NameKey>,
 }
 
 /// The step whose record is compared.
 pub struct Subject<'a> {
     pub work: Work,
+    pub site: &'a Site,
+    /// Whether its attempt has a record.
+    pub is_observed: bool,
     /// Says whether the key covers a file, like the statements that a function can reach. `None`: no analysis has found its modules.
     pub is_analyzed: Option<&'a dyn Fn(&str) -> bool>,
 }
@@ -57,51 +72,43 @@ impl Present {
     pub fn changes(&self, reads: &Reads, subject: &Subject<'_>) -> Changes {
         let mut changes = Changes::default();
         self.add_files(reads, subject, &mut changes);
-        self.add_variables(reads, &mut changes);
-        for (path, _) in reads.packages.iter().filter(|it| self.differs(it.0, it.1)) {
-            changes
-                .code
-                .push(format!("package {}", package_of(&shown(path))));
+        changes.add(self.changed_variables(reads));
+        self.outside(subject.site)
+            .add(reads, subject.work, &mut changes);
+        // An attempt of release 0.4 has no record at all.
+        if subject.work == Work::Result && subject.is_observed {
+            changes.doubts.extend(unrecorded(reads));
         }
-        for (path, _) in reads.outside.iter().filter(|it| self.differs(it.0, it.1)) {
-            // A checkpoint outlives a cleanup, after which an earlier step writes the file again.
-            if subject.work == Work::Result || !self.is_missing(path) {
-                add_file(&mut changes, path.trim_end_matches("**"));
-            }
-        }
-        changes.undone = reads.written.iter().find_map(|path| {
-            let state = match self.stamps.get(path)?.changed_at {
-                None => "is gone",
-                Some(at) if at > self.ended_at? => "has changed since its run",
-                Some(_) => return None,
-            };
-            Some(format!("it has written {}, which {state}", shown(path)))
-        });
         changes
     }
 
-    /// Judges a result by its outside data alone.
+    /// Judges a result by the outside data that it has read.
     #[must_use]
-    pub fn judge_outside(&self, reads: &Reads) -> Verdict {
+    pub fn judge_outside(&self, reads: &Reads, site: &Site, step: &str) -> Verdict {
         let reads = Reads {
             outside: reads.outside.clone(),
+            changed: reads.changed.clone(),
             ..Reads::default()
         };
-        let subject = Subject {
-            work: Work::Result,
-            is_analyzed: None,
-        };
-        judge(Work::Result, &self.changes(&reads, &subject), Wish::None)
+        let mut changes = Changes::default();
+        self.outside(site).add(&reads, Work::Result, &mut changes);
+        match judge(Work::Result, &changes, Wish::None) {
+            Verdict::Repeat(why) => Verdict::Repeat(changes.with_remedy(why, step)),
+            kept => kept,
+        }
     }
 
-    fn differs(&self, path: &str, then: &str) -> bool {
-        then.is_empty() || self.stamps.get(path).is_none_or(|now| now.text != then)
+    /// Returns false if the run may have left a path as it is.
+    pub(crate) fn is_foreign(&self, site: &Site, path: &str) -> bool {
+        self.outside(site).is_foreign(path)
     }
 
-    pub(crate) fn is_missing(&self, path: &str) -> bool {
-        self.stamps
-            .get(path)
-            .is_some_and(|it| it.changed_at.is_none())
+    fn outside(&self, site: &Site) -> Outside<'_> {
+        Outside {
+            sights: self.sights.get(site),
+            own: self.own.as_deref(),
+            key: self.key.as_ref(),
+        }
     }
 
     fn add_files(&self, reads: &Reads, subject: &Subject<'_>, changes: &mut Changes) {
@@ -138,20 +145,22 @@ impl Present {
         }
     }
 
-    fn add_variables(&self, reads: &Reads, changes: &mut Changes) {
-        let Some(differing) = self.variables.get(&reads.shell) else {
-            if (self.has_shell || !reads.shell.is_empty()) && !reads.variables.is_empty() {
-                changes.code.push("the environment".to_owned());
-            }
-            return;
-        };
+    fn changed_variables(&self, reads: &Reads) -> Changes {
+        let mut changes = Changes::default();
+        let differing = self.variables.get(&reads.shell);
+        let has_shell = self.has_shell || !reads.shell.is_empty();
+        if differing.is_none() && has_shell && !reads.variables.is_empty() {
+            changes.code.push("the environment".to_owned());
+        }
         let list = reads.variables.iter().map(String::as_str);
-        let search = Search::new(self.key.as_ref(), list);
-        for name in differing {
+        let (search, mut added) = (Search::new(self.key.as_ref(), list), Vec::new());
+        for (name, change) in differing.into_iter().flatten() {
             let is_read = search.finds(name, |it| reads.variables.contains(it));
+            let is_certain = is_read || reads.variables.contains(Reads::ALL);
             let text = format!("environment variable {name}");
             match name.as_str() {
-                _ if !is_read && !reads.variables.contains(Reads::ALL) => {}
+                _ if !is_certain && !reads.variables.contains(Reads::LISTED) => {}
+                _ if !is_certain && *change == Change::Added => added.push(name.as_str()),
                 Reads::INTERPRETER => changes.code.push(format!("the interpreter {name}")),
                 "PATH" | "PYTHONPATH" => changes.code.push(text),
                 _ if is_read => changes.inputs.push(text),
@@ -159,40 +168,59 @@ impl Present {
                 _ => changes.code.push(text),
             }
         }
+        if !added.is_empty() {
+            changes.doubts.push(format!(
+                "the environment that it has listed did not have {}",
+                added.join(", ")
+            ));
+        }
+        changes.is_of_machine = changes.alter_work();
+        changes
     }
-}
-
-fn add_file(changes: &mut Changes, path: &str) {
-    let name = match path.ends_with('/') {
-        true => format!("folder {}", shown(path)),
-        false => format!("file {}", shown(path)),
-    };
-    match code_ending(path).is_some() {
-        true => changes.code.push(name),
-        false => changes.inputs.push(name),
-    }
-}
-
-/// Returns `numpy` for `/env/site-packages/numpy/__init__.py`.
-fn package_of(path: &str) -> &str {
-    let inside = path.rsplit_once("-packages/").map_or(path, |it| it.1);
-    inside.split(['/', '.']).next().unwrap_or(inside)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn compared(present: &Present, reads: &Reads) -> Changes {
+        let subject = Subject {
+            work: Work::Result,
+            site: &Site::default(),
+            is_observed: false,
+            is_analyzed: None,
+        };
+        present.changes(reads, &subject)
+    }
+
+    #[test]
+    fn listing_depends_on_the_variables_of_its_time() {
+        for (read, change, repeats) in [
+            (Reads::LISTED, Change::Added, false),
+            (Reads::LISTED, Change::Edited, true),
+            (Reads::LISTED, Change::Removed, true),
+            (Reads::ALL, Change::Added, true),
+            ("KEY", Change::Added, true),
+        ] {
+            let mut reads = Reads::default();
+            reads.variables.insert(read.to_owned());
+            let present = Present {
+                files: Some(Arc::default()),
+                variables: [(String::new(), [("KEY".to_owned(), change)].into())].into(),
+                ..Present::default()
+            };
+            let changes = compared(&present, &reads);
+            let found = (changes.alter_work(), changes.doubts.is_empty());
+            assert_eq!(found, (repeats, repeats), "{read} {change:?}");
+        }
+    }
+
     fn changed(reads: &Reads, path: &str, change: Change) -> bool {
         let present = Present {
             files: Some(Arc::new([(path.to_owned(), change)].into())),
             ..Present::default()
         };
-        let subject = Subject {
-            work: Work::Result,
-            is_analyzed: None,
-        };
-        present.changes(reads, &subject).alter_work()
+        compared(&present, reads).alter_work()
     }
 
     #[test]
@@ -225,15 +253,11 @@ mod tests {
         let changes = |key: &NameKey, path: &str, variable: &str| {
             let present = Present {
                 files: Some(Arc::new([(path.to_owned(), Change::Added)].into())),
-                variables: [(String::new(), [variable.to_owned()].into())].into(),
+                variables: [(String::new(), [(variable.to_owned(), Change::Added)].into())].into(),
                 key: Some(key.clone()),
                 ..Present::default()
             };
-            let subject = Subject {
-                work: Work::Result,
-                is_analyzed: None,
-            };
-            present.changes(&reads, &subject).inputs.len()
+            compared(&present, &reads).inputs.len()
         };
         assert_eq!(changes(&key, "conf/local/a.ini", "RATE"), 2);
         assert_eq!(changes(&key, "conf/other", "UNIT"), 0);
@@ -249,11 +273,7 @@ mod tests {
         reads.outside.insert("/data/a".to_owned(), "1".to_owned());
         let package = "/env/site-packages/six.py".to_owned();
         reads.packages.insert(package, "1".to_owned());
-        let subject = Subject {
-            work: Work::Result,
-            is_analyzed: None,
-        };
-        let changes = Present::default().changes(&reads, &subject);
+        let changes = compared(&Present::default(), &reads);
         assert_eq!(changes.inputs, ["files of the workflow", "file /data/a"]);
         assert_eq!(changes.code, ["the environment", "package six"]);
     }

@@ -1,6 +1,6 @@
 //! What the journal of an earlier dynamic run shows about its calls: their order, and which ones have cleaned up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::ids::{Instance, NodeId};
 use crate::run::journal::{CallId, Entry};
@@ -14,7 +14,7 @@ use crate::run::undone;
 pub(crate) struct Calls {
     spans: BTreeMap<CallId, Span>,
     /// See [`undone::calls`].
-    undone: BTreeSet<CallId>,
+    undone: BTreeMap<CallId, CallId>,
     /// The finished calls with effects that the new run has not made, by their end. Each has its position and its step.
     missing: BTreeMap<usize, (u32, NodeId)>,
 }
@@ -98,13 +98,35 @@ impl Calls {
         ended.find(|it| it.0 < own.position).map(|it| it.1)
     }
 
-    pub(super) fn is_undone(&self, plan: &Plan, at: &Instance) -> bool {
-        call_of(plan, at).is_some_and(|it| self.undone.contains(&it))
+    /// Returns the number of a call in the order of its program.
+    pub(crate) fn position(&self, plan: &Plan, at: &Instance) -> Option<u32> {
+        Some(self.span(plan, at)?.position)
     }
 
-    /// Returns false for a call that is undone, or that an earlier retry has replaced.
-    pub(crate) fn is_kept(&self, plan: &Plan, at: &Instance) -> bool {
-        call_of(plan, at)
-            .is_none_or(|it| self.spans.contains_key(&it) && !self.undone.contains(&it))
+    /// Returns why a cleanup repeats a call.
+    pub(crate) fn undone(&self, plan: &Plan, at: &Instance) -> Option<String> {
+        let (id, cleanup) = self.undone.get_key_value(&call_of(plan, at)?)?;
+        let nodes = plan.subtree(*plan.callees().get(cleanup.0 as usize)?);
+        let name = &nodes.into_iter().find_map(|it| plan.step(it))?.name;
+        Some(match id == cleanup {
+            true => "it is called in `except`, `finally` or the end of a `with`".to_owned(),
+            false => format!(
+                "the cleanup {name} may have undone its work (if {name} undoes nothing, give it `undoes=False`)"
+            ),
+        })
     }
+
+    /// Returns true for a call that an earlier retry has replaced.
+    pub(crate) fn is_replaced(&self, plan: &Plan, at: &Instance) -> bool {
+        call_of(plan, at).is_some_and(|it| !self.spans.contains_key(&it))
+    }
+}
+
+/// Returns why a cleanup step of a graph repeats a step.
+pub(crate) fn released(plan: &Plan, step: NodeId) -> Option<String> {
+    let cleanup = plan.step(plan.releases(step).first()?.cleanup)?;
+    Some(format!(
+        "the cleanup {} may have undone its work",
+        cleanup.name
+    ))
 }

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::calls::Calls;
+use super::calls::{Calls, released};
 use super::effects::{Effects, Side};
 use super::key::{Key, code_of, has_only_functions, iteration};
 use super::roles::{has_effects, takes_over};
 use crate::definition::{Step, StepKind};
 use crate::ids::{Instance, NodeId, TaskId};
 use crate::run::input::Taken;
-use crate::run::judge::{ASKED, Changes, Present, Subject, Verdict, Wish, Work, judge};
+use crate::run::judge::{
+    ASKED, Changes, Doubts, OwnChanges, Present, Site, Subject, Verdict, Wish, Work, judge,
+};
 use crate::run::key::RecordKey;
 use crate::run::launch::Resolver;
 use crate::run::origin::Origin;
@@ -20,7 +22,7 @@ use crate::run::record::{Record, RunHeader, StepRecord, StepState};
 use crate::run::records::{MemoryRecords, Records};
 use crate::run::result::Reuse;
 use crate::run::scope::Scope;
-use crate::run::state::{State, header, reads_of, status};
+use crate::run::state::{State, all_reads, header, reads_of, status};
 
 /// See `_parts` in `_shipping/code.py`.
 const ALL_CODE: &str = "code";
@@ -37,6 +39,8 @@ pub struct Earlier {
     paired: BTreeMap<Instance, Instance>,
     effects: Effects,
     present: Present,
+    /// Whether a cached step can get its result here. Only a dry run expects that the cache still has it.
+    pub(crate) replaces_cache: bool,
 }
 
 /// What an earlier run has for a step.
@@ -51,6 +55,9 @@ pub struct Found {
     pub called: Option<(String, Option<String>)>,
     /// Whether the user has asked to reuse it in any case.
     pub is_wished: bool,
+    pub doubts: Doubts,
+    /// See [`Present::own`].
+    pub own: Option<Arc<OwnChanges>>,
 }
 
 fn has_result(record: &StepRecord) -> bool {
@@ -59,6 +66,10 @@ fn has_result(record: &StepRecord) -> bool {
 
 fn is_stopped_trial(record: &StepRecord) -> bool {
     record.state == StepState::Skipped && record.training.as_ref().is_some_and(|it| it.is_paused)
+}
+
+fn refused(why: impl Into<String>) -> (Taken, Doubts) {
+    (Taken::not(why), Doubts::new())
 }
 
 impl Earlier {
@@ -92,20 +103,30 @@ impl Earlier {
             paired: BTreeMap::new(),
             effects,
             present: Present::default(),
+            replaces_cache: false,
         })
     }
 
     /// Must be called before the first comparison.
     pub fn set_present(&mut self, present: Present) {
         let ended_at = status(&self.records).and_then(|it| it.finished_at);
+        let own = OwnChanges::of(all_reads(&self.records), ended_at, false);
         self.present = Present {
-            ended_at,
+            own: Some(Arc::new(own)),
             ..present
         };
     }
 
     pub fn header(&self) -> &RunHeader {
         &self.header
+    }
+
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    pub(crate) fn present(&self) -> &Present {
+        &self.present
     }
 
     pub fn records(&self) -> &MemoryRecords {
@@ -189,20 +210,21 @@ impl Earlier {
         } else if !is_finished {
             self.effects.added.insert(new.at.clone());
         }
-        let (mut taken, called) = match (&old.plan.step(at.node)?.kind, &step.kind) {
-            (StepKind::Workflow { .. }, _) if wish == Wish::Repeat => (Taken::not(ASKED), None),
-            (StepKind::Workflow { definition, .. }, StepKind::Workflow { .. }) => (
-                Taken::not("its earlier run does not exist"),
-                Some((definition.name.clone(), earlier)),
-            ),
-            _ if has_result(&record) => (self.result(old, new, &record, changes, wish), None),
+        let mut called = None;
+        let (mut taken, doubts) = match (&old.plan.step(at.node)?.kind, &step.kind) {
+            (StepKind::Workflow { .. }, _) if wish == Wish::Repeat => refused(ASKED),
+            (StepKind::Workflow { definition, .. }, StepKind::Workflow { .. }) => {
+                called = Some((definition.name.clone(), earlier));
+                refused("its earlier run does not exist")
+            }
+            _ if has_result(&record) => self.result(old, new, &record, changes, wish),
             _ => {
                 let as_result = judge(Work::Result, &changes, wish);
                 let mut changes =
                     self.changes(old, new, header, reads.as_ref(), Work::Checkpoint)?;
                 add_earlier(&mut changes);
                 let verdict = judge(Work::Checkpoint, &changes, wish);
-                (self.checkpoint(old, &record, as_result, verdict), None)
+                self.checkpoint(old, &record, as_result, verdict)
             }
         };
         taken.reads = reads.map(Box::new);
@@ -220,6 +242,8 @@ impl Earlier {
             retries: state.generation(),
             called,
             is_wished: wish == Wish::Reuse,
+            doubts,
+            own: self.present.own.clone(),
         })
     }
 
@@ -287,7 +311,13 @@ impl Earlier {
         if step.kind.has_task() || calls {
             let is_analyzed =
                 (step.is_function() && has_code || calls).then_some(&is_analyzed as _);
-            changes.add(self.present.changes(reads, &Subject { work, is_analyzed }));
+            let subject = Subject {
+                work,
+                site: &Site::of(old.plan, old.plan.step(old.at.node)?, &self.header.owner),
+                is_observed,
+                is_analyzed,
+            };
+            changes.add(self.present.changes(reads, &subject));
         }
         Some(changes)
     }
@@ -299,21 +329,24 @@ impl Earlier {
         record: &StepRecord,
         mut changes: Changes,
         wish: Wish,
-    ) -> Taken {
-        let is_released = |it: &Side<'_>| !it.plan.releases(it.at.node).is_empty();
-        if [old, new].iter().any(is_released) || self.effects.calls.is_undone(old.plan, old.at) {
-            changes.undone = Some("it cleans up, or a cleanup may have undone its work".to_owned());
-        }
-        if let Verdict::Repeat(why) = judge(Work::Result, &changes, wish) {
-            let had_checkpoint = (record.training.as_ref()).is_some_and(|it| it.checkpoints > 0);
-            return Taken::not(match had_checkpoint {
-                true => format!("{why}, and a step keeps no checkpoint after its success"),
-                false => why,
-            });
-        }
+    ) -> (Taken, Doubts) {
+        let mut sides = [old, new].into_iter();
+        let cleanup = sides.find_map(|it| released(it.plan, it.at.node));
+        let cleanup = cleanup.or_else(|| self.effects.calls.undone(old.plan, old.at));
+        changes.undone = cleanup.or(changes.undone);
+        let doubts = match judge(Work::Result, &changes, wish) {
+            Verdict::Keep(doubts) | Verdict::Resume(doubts) => doubts,
+            Verdict::Repeat(mut why) => {
+                if (record.training.as_ref()).is_some_and(|it| it.checkpoints > 0) {
+                    why.push_str(", and a step keeps no checkpoint after its success");
+                }
+                let name = new.plan.step(new.at.node).map_or("", |it| &it.name);
+                return refused(changes.with_remedy(why, name));
+            }
+        };
         let is_cached = |it: &Side<'_>| it.plan.step(it.at.node).is_some_and(Step::has_own_key);
-        if wish != Wish::Reuse && [old, new].iter().any(is_cached) {
-            return Taken::not("the cache does not have its result");
+        if wish != Wish::Reuse && !self.replaces_cache && [old, new].iter().any(is_cached) {
+            return refused("the cache does not have its result");
         }
         let outputs = match self
             .records
@@ -323,12 +356,13 @@ impl Earlier {
             Some(Record::Outputs(outputs)) => outputs.clone(),
             _ => BTreeMap::new(),
         };
-        Taken {
+        let taken = Taken {
             reuse: Reuse::From(self.header.id.to_string()),
             outputs: Some(outputs),
             training: record.training.clone(),
             reads: None,
-        }
+        };
+        (taken, doubts)
     }
 
     /// A trial that its search has stopped has a result too: its score.
@@ -338,7 +372,7 @@ impl Earlier {
         record: &StepRecord,
         as_result: Verdict,
         as_checkpoint: Verdict,
-    ) -> Taken {
+    ) -> (Taken, Doubts) {
         let (run, is_stopped) = (self.header.id.to_string(), is_stopped_trial(record));
         let mut training = record.training.clone().unwrap_or_default();
         let has_ended = old
@@ -349,22 +383,23 @@ impl Earlier {
         let is_over = is_stopped && (has_ended || has_diverged || training.folders.is_empty());
         let has_none =
             training.folders.is_empty() || (training.is_paused && training.score.is_none());
-        let reuse = match (as_result, as_checkpoint) {
-            (Verdict::Keep, _) if is_stopped => Reuse::From(run),
-            (Verdict::Repeat(why), _) if is_over => return Taken::not(why),
+        let (reuse, doubts) = match (as_result, as_checkpoint) {
+            (Verdict::Keep(doubts), _) if is_stopped => (Reuse::From(run), doubts),
+            (Verdict::Repeat(why), _) if is_over => return refused(why),
             _ if has_none => {
-                return Taken::not(format!("it has no result and no checkpoint in run {run}"));
+                return refused(format!("it has no result and no checkpoint in run {run}"));
             }
-            (_, Verdict::Repeat(why)) => return Taken::not(why),
-            _ => {
+            (_, Verdict::Repeat(why)) => return refused(why),
+            (_, Verdict::Keep(doubts) | Verdict::Resume(doubts)) => {
                 training.next.clear();
                 let number = training.checkpoints;
-                Reuse::Checkpoint { run, number }
+                (Reuse::Checkpoint { run, number }, doubts)
             }
         };
-        Taken {
+        let taken = Taken {
             training: Some(training),
             ..reuse.into()
-        }
+        };
+        (taken, doubts)
     }
 }

@@ -94,7 +94,7 @@ impl Key {
             code: differing(&self.code, &now.code),
             inputs,
             shape: differing(&self.shape, &now.shape),
-            undone: None,
+            ..Changes::default()
         }
     }
 

@@ -14,7 +14,7 @@ mod roles;
 
 use std::collections::BTreeMap;
 
-pub(super) use self::calls::Calls;
+pub(super) use self::calls::{Calls, released};
 pub use self::earlier::{Earlier, Found};
 use self::effects::Side;
 pub(super) use self::order::precedes;

@@ -70,7 +70,7 @@ pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
         failed_because_of: (status.state == RunState::Failed).then(|| failures::of_run(&state)),
         warnings: [
             crate::params::warnings(plan.definition(), &header.params),
-            journal(records).warnings,
+            crate::run::judge::doubts::joined(&journal(records).warnings),
         ]
         .concat(),
         cancelling: status.cancelling.is_some() && status.finished_at.is_none(),
