@@ -8,7 +8,7 @@
 //! * [`pod`]: the result of an attempt in a Kubernetes Pod. [`worker`]: tasks that run several attempts.
 //!   [`spark`]: the master of a step that starts Spark.
 //! * [`shell`]: the user's environment variables, for steps on the same machine. [`gpus`]: the GPUs of a machine.
-//!   [`stamps`]: the state of other data on that machine.
+//! * [`stamps`], `packages`: the state of data outside of a project. [`check`]: the task that reads it on an agent.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
 //!   [`origin`]: rejects requests of foreign web pages.
@@ -16,12 +16,13 @@
 //! * [`machine_file`]: what a machine needs to become a coordinator.
 //! * [`survival`]: what stops without each part of a cluster. [`moments`]: aimed faults of `mesonctl chaos`.
 //!
-//! `task` uses `token` and `wire`, `api` and `secret` use `token`, and `folder` uses `files`.
+//! `task` uses `token` and `wire`, `api` and `secret` use `token`, `folder` uses `files`, and `stamps` uses `packages`.
 //! `worker` uses `task`, and `survival` uses `api`. There are no other imports between these modules.
 
 pub mod api;
 pub mod backup;
 pub mod calls;
+pub mod check;
 pub mod curves;
 pub mod files;
 pub mod folder;
@@ -32,6 +33,7 @@ pub mod machine_file;
 pub mod moments;
 pub mod notification;
 pub mod origin;
+mod packages;
 pub mod pod;
 pub mod report;
 pub mod secret;

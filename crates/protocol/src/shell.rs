@@ -6,7 +6,7 @@
 //! `NAME` is the id of a run, or the name of a workflow. The file of a workflow is for runs that no client has started, such
 //! as scheduled ones. `sdk/python/src/meson/_client/shell.py` writes the same files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -14,7 +14,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use meson_core::ids::RunId;
-use meson_core::run::{Reads, differing};
+use meson_core::run::Reads;
+use meson_core::run::judge::Change;
 use sha2::{Digest, Sha256};
 
 /// The variable that gives executors the folder.
@@ -179,10 +180,10 @@ impl Version {
         self.0.contains_key(name)
     }
 
-    /// Returns the names of the variables that differ.
+    /// Returns the variables that differ.
     #[must_use]
-    pub fn changes(&self, now: &Self) -> BTreeSet<String> {
-        differing(&self.0, &now.0).into_iter().collect()
+    pub fn changes(&self, now: &Self) -> BTreeMap<String, Change> {
+        Change::all(&self.0, &now.0)
     }
 }
 

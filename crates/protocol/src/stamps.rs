@@ -1,10 +1,11 @@
-//! Stamps of paths outside of a project. An executor records them, and a coordinator on the same machine compares them.
+//! Stamps of paths outside of a project. An executor records them. A [check](crate::check) or `mesond dev` reads them again.
 //!
 //! | path | its stamp changes with |
 //! |---|---|
 //! | `/data/a` | the size and the time of a file; for a folder, only its existence |
 //! | `/data/` | the names in the folder |
 //! | `/data/**` | the name, size and time of any file below |
+//! | `/env/site-packages/a.py//` | the content of the package with this file, or else like `/data/a` |
 
 use std::collections::HashMap;
 use std::fs::{self, Metadata};
@@ -12,20 +13,86 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
 
-use meson_core::run::judge::Stamp;
+use meson_core::run::judge::{Sight, Stamp};
 use meson_core::run::name_key::{NameKey, is_hidden};
 use meson_core::units::Timestamp;
 use sha2::{Digest, Sha256};
+
+use crate::packages;
 
 /// A larger tree gets no stamp. The limit also ends a circle of links.
 const MAX_ENTRIES: usize = 2_000_000;
 /// The stamp of a path that does not exist.
 pub const MISSING: &str = "none";
+/// The end of an entry that stands for a package.
+pub const PACKAGE: &str = "//";
+/// The time in which a file system must answer for all paths.
+const LIMIT: Duration = Duration::from_secs(15);
+/// After this time without an answer, another thread continues with the next path.
+const STALL: Duration = Duration::from_secs(1);
+const MAX_THREADS: usize = 8;
+
+/// Looks at paths in other threads, because a mount can hang. Returns within [`LIMIT`], with the order of the entries.
+#[must_use]
+pub fn all(entries: Vec<String>, key: &NameKey) -> Vec<Sight> {
+    let key = key.clone();
+    within(LIMIT, entries, move || {
+        let mut finder = Finder::new(key.clone());
+        move |entry: &str| finder.stamp(entry)
+    })
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "simulations have no outside files"
+)]
+fn within<F>(limit: Duration, entries: Vec<String>, reader: impl Fn() -> F) -> Vec<Sight>
+where
+    F: FnMut(&str) -> Option<Stamp> + Send + 'static,
+{
+    let why = format!("the file system has not answered within {limit:?}");
+    let mut sights = vec![Sight::Unchecked(why); entries.len()];
+    let (work, end) = (
+        Arc::new((entries, AtomicUsize::new(0))),
+        Instant::now() + limit,
+    );
+    let (sender, answers) = mpsc::channel();
+    let (mut left, mut threads, mut is_stalled) = (sights.len(), 0, true);
+    while let Some(time) = end
+        .checked_duration_since(Instant::now())
+        .filter(|_| left > 0)
+    {
+        if is_stalled && threads < MAX_THREADS {
+            let (work, sender, mut read) = (Arc::clone(&work), sender.clone(), reader());
+            let next = move || {
+                let at = work.1.fetch_add(1, Ordering::Relaxed);
+                sender.send((at, read(work.0.get(at)?))).ok()
+            };
+            let thread = std::thread::Builder::new().spawn(|| std::iter::from_fn(next).count());
+            threads += usize::from(thread.is_ok());
+        }
+        let answer = answers.recv_timeout(time.min(STALL));
+        is_stalled = answer.is_err();
+        if let Ok((at, stamp)) = answer {
+            sights[at] = stamp.map_or(Sight::Unreadable, Sight::Found);
+            left -= 1;
+        }
+    }
+    sights
+}
 
 /// Returns `None` if the state is unknown. Blocks the thread.
 #[must_use]
 pub fn of(entry: &str) -> Option<Stamp> {
+    if let Some(file) = entry.strip_suffix(PACKAGE) {
+        let mut stamp = of(file)?;
+        stamp.text = packages::digest(file, &stamp.text).unwrap_or(stamp.text);
+        return Some(stamp);
+    }
     let folder = entry.strip_suffix("**").unwrap_or(entry);
     let meta = match fs::metadata(folder) {
         Ok(meta) => meta,
@@ -50,21 +117,20 @@ pub fn of(entry: &str) -> Option<Stamp> {
 
 /// Returns the stamps of paths that can have hidden parts. It lists each folder only once to find these.
 #[derive(Debug)]
-pub struct Finder {
+struct Finder {
     key: NameKey,
     /// The names in each folder, by their hidden forms. `None`: the folder cannot be listed.
     folders: HashMap<String, Option<HashMap<String, String>>>,
 }
 
 impl Finder {
-    #[must_use]
-    pub fn new(key: NameKey) -> Self {
+    fn new(key: NameKey) -> Self {
         let folders = HashMap::new();
         Self { key, folders }
     }
 
     /// Like [`of`]. The stamp of a hidden path is a keyed digest.
-    pub fn stamp(&mut self, entry: &str) -> Option<Stamp> {
+    fn stamp(&mut self, entry: &str) -> Option<Stamp> {
         if !is_hidden(entry) {
             return of(entry);
         }
@@ -152,6 +218,22 @@ fn of_folder(root: &Path, is_tree: bool) -> io::Result<(String, Timestamp)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn path_that_hangs_leaves_only_itself_unchecked() {
+        let entries = ["/", "/hangs", "/"].map(str::to_owned).to_vec();
+        let read = |entry: &str| {
+            while entry == "/hangs" {
+                std::thread::park();
+            }
+            of(entry)
+        };
+        let sights = within(3 * STALL, entries, || read);
+        assert!(matches!(
+            sights[..],
+            [Sight::Found(_), Sight::Unchecked(_), Sight::Found(_)]
+        ));
+    }
 
     #[test]
     fn each_form_notices_its_changes() {

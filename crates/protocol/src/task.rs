@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 
 use meson_core::definition::ProcessOptions;
+pub use meson_core::definition::SBATCH;
 use meson_core::ids::TaskId;
 use meson_core::matching::Gang;
 use meson_core::resources::Resources;
@@ -164,9 +165,6 @@ impl TaskPayload {
 
 /// The variable with the number of threads for a step without `cpus`. The broker sets it if its machine has idle cores.
 pub const THREADS: &str = "MESON_THREADS";
-
-/// The variable of a step with further options for `sbatch`.
-pub const SBATCH: &str = "MESON_SBATCH";
 
 /// The address of an object store, with its credentials.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

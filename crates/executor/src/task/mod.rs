@@ -8,10 +8,13 @@
 //! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other written files.
 //!    Without a success, `salvage` stores them. `observing` adds what the step has read.
 //!
+//! A `check` of outside files needs none of these.
+//!
 //! The worker sends [`TaskEvent`](crate::attempt::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
 
 mod calls;
+mod check;
 mod checkpoint_note;
 mod checkpoints;
 mod collect;
@@ -130,6 +133,10 @@ pub async fn run(
     mut stop: StopSignal,
     events: EventSender,
 ) {
+    if meson_protocol::check::is_check(&payload.spec) {
+        let outcome = Box::pin(check::run(&payload, &mut stop, &events)).await;
+        return events.ended(outcome).await;
+    }
     if context.settings.shells.is_some() && !context.settings.is_job {
         // The names of the agents of `mesond dev` are not host names.
         payload.spec.hosts.fill("127.0.0.1".to_owned());
@@ -305,7 +312,7 @@ impl Attempt<'_> {
         for log in [&self.logs.stdout, &self.logs.stderr] {
             log.hide(secrets.masker());
         }
-        let setting = observing::setting(self);
+        let setting = observing::setting(self).await;
         let mut outcome = self.run_prepared(&provided, &secrets, &setting, stop).await;
         outcome.result().reads = observing::reads(self, &secrets.masker(), setting, Work::Result)
             .await

@@ -14,7 +14,7 @@ use meson_protocol::shell;
 
 use super::Attempt;
 use crate::attempt::masking::Masker;
-use crate::attempt::reads::{Setting, hiding};
+use crate::attempt::reads::{Named, Setting, hiding};
 use crate::failure::TaskFailure;
 use crate::runtimes::reuse::files::Keeps;
 use crate::setup::storage::{blocking, now};
@@ -48,7 +48,7 @@ pub(super) async fn begin(attempt: &Attempt<'_>, is_unpacked: bool) -> Result<()
 }
 
 /// Must be called before the step starts, because a deployment can replace the variables.
-pub(super) fn setting(attempt: &Attempt<'_>) -> Setting {
+pub(super) async fn setting(attempt: &Attempt<'_>) -> Setting {
     let (context, spec) = (attempt.context, &attempt.payload.spec);
     let (settings, is_container) = (
         &context.settings,
@@ -66,16 +66,25 @@ pub(super) fn setting(attempt: &Attempt<'_>) -> Setting {
         .as_ref()
         .is_some_and(|it| !it.folders.is_empty());
     let since = now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let own = Vec::from_iter(own.into_iter().flatten().map(Path::to_owned));
+    let shell = context.inherited.shell(&spec.task.run, settings);
+    let key = attempt.payload.name_key.clone();
+    // A check needs the key, and runs in no container.
+    let has_outside = !is_container && (shell.is_some() || key.is_some());
+    let mut named = Named::of(spec, &own);
+    if let Some(key) = key.clone().filter(|_| has_outside && !named.is_empty()) {
+        let stamped = blocking(move || named.with_stamps(&key));
+        named = stamped.await.unwrap_or_default();
+    }
     Setting {
         is_python: is_python(spec),
         is_partial: has_checkpoint || spec.hosts.len() > 1,
         started_at: Timestamp(since.as_millis() as u64),
-        shell: context
-            .inherited
-            .shell(&spec.task.run, settings)
-            .filter(|_| !is_container),
-        own: own.into_iter().flatten().map(Path::to_owned).collect(),
-        key: attempt.payload.name_key.clone(),
+        shell: shell.filter(|_| !is_container),
+        has_outside,
+        named,
+        own,
+        key,
         has_secrets: spec.uses_secrets,
     }
 }
@@ -89,7 +98,9 @@ pub(super) async fn reads(
 ) -> Option<Reads> {
     attempt.context.settings.observes.then_some(())?;
     let (files, spec) = (Arc::clone(attempt.files), &attempt.payload.spec);
-    let is_quick = work == Work::Result && files.observation().is_unchanged(&files.layout);
+    let is_quick = work == Work::Result
+        && setting.named.is_empty()
+        && files.observation().is_unchanged(&files.layout);
     let read = move || files.observation().reads(&files.layout, &setting, work);
     let mut reads = match is_quick {
         true => read(),

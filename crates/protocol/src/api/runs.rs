@@ -156,6 +156,21 @@ pub struct RetryRun {
     /// true run again. `None`: all that did not succeed.
     #[serde(default, rename = "where", skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
+    /// Steps whose results stay in spite of changes. Needs cluster version 6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reuse: Vec<String>,
+}
+
+/// `POST /v1/runs/{id}/verdicts`: the dry run of a retry, or of a run that continues this one. Needs cluster version 6.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AskVerdicts {
+    /// The retry, without `where`. It is ignored with `new_run`.
+    #[serde(default)]
+    pub retry: RetryRun,
+    /// The new run. Its `from` must name this run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_run: Option<SubmitRun>,
 }
 
 /// The response to [`RetryRun`].

@@ -8,7 +8,7 @@
 //! | parameter | the run has it |
 //! | installed package | it exists |
 //! | other outside path | it exists, and the step has no secrets. With them, the step may have created it |
-//! | variable, deleted path | never |
+//! | variable, deleted or changed path | never |
 //!
 //! A [`NameKey`] hides all other names. Before cluster version 6 there is none, and the record becomes wider instead.
 
@@ -139,6 +139,8 @@ mod tests {
                 is_partial: false,
                 started_at: Timestamp(0),
                 shell: None,
+                has_outside: true,
+                named: Default::default(),
                 own: Vec::new(),
                 key: None,
                 has_secrets,

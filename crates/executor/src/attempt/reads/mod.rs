@@ -1,7 +1,8 @@
 //! Observes what a step reads. [`opened`] sees the files of the project for any program, and [`python`] reads what Python reports.
 //!
-//! What neither can see makes the record wider. [`hiding`] keeps secrets out of it. All functions block the thread.
+//! [`arguments`] adds the files that the step is given. What none of them can see makes the record wider. [`hiding`] keeps secrets out of it. All functions block the thread.
 
+mod arguments;
 pub mod hiding;
 mod opened;
 mod python;
@@ -12,9 +13,10 @@ use std::sync::Arc;
 use meson_core::ids::RunId;
 use meson_core::run::judge::Work;
 use meson_core::run::name_key::NameKey;
-use meson_core::run::reads::{Paths, Reads};
+use meson_core::run::reads::{Extent, Paths, Reads};
 use meson_core::units::Timestamp;
 
+pub use self::arguments::Named;
 pub use self::opened::Watcher;
 use self::python::{Entries, Report};
 use super::layout::Layout;
@@ -27,8 +29,11 @@ pub struct Setting {
     /// Whether other processes have a part in the result: earlier attempts by a checkpoint, or the other tasks of a gang.
     pub is_partial: bool,
     pub started_at: Timestamp,
-    /// The id of the user's shell. `None`: the coordinator cannot see the variables and the files of the step.
+    /// The id of the user's shell. `None`: the step does not get its variables.
     pub shell: Option<String>,
+    /// Whether a later run can compare the outside files of the step.
+    pub has_outside: bool,
+    pub named: Named,
     /// Folders of Meson. Their files are inputs, or do not concern the step.
     pub own: Vec<PathBuf>,
     pub key: Option<NameKey>,
@@ -82,7 +87,7 @@ impl Observation {
         };
         self.entries.update(&layout.reads());
         report.update(&self.entries, setting, work);
-        let mut reads = report.reads(work);
+        let mut reads = report.reads(work, setting.key.as_ref());
         reads.files = self.opened.paths();
         if !(setting.is_python && report.has_begun) || setting.is_partial {
             reads.add_unseen_program();
@@ -90,14 +95,30 @@ impl Observation {
         if setting.is_partial {
             reads.files = Paths::all();
         }
+        if let Some(key) = setting.key.as_ref().filter(|_| setting.has_outside) {
+            let is_whole = setting.is_python && report.is_whole() && !setting.is_partial;
+            reads.extent = if is_whole {
+                Extent::Whole
+            } else {
+                Extent::Partial
+            };
+            // An argument can also name data that a training reads after its checkpoint.
+            if work == Work::Result {
+                setting.named.add_to(&mut reads, key);
+            }
+        }
         hiding::paths(&mut reads, setting, |it| self.opened.had(it));
-        let Some(shell) = &setting.shell else {
+        if !setting.has_outside {
             return Reads {
                 files: reads.files,
                 probed: reads.probed,
                 parameters: reads.parameters,
                 ..Reads::default()
             };
+        }
+        let Some(shell) = &setting.shell else {
+            reads.variables.clear();
+            return reads;
         };
         reads.shell.clone_from(shell);
         // They select the packages.

@@ -1,11 +1,12 @@
 //! Reads the file to which the Python processes of a step report. `sdk/python/src/meson/_runtime/observer.py` has its format.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use meson_core::run::judge::{Stamp, Work};
+use meson_core::run::name_key::NameKey;
 use meson_core::run::reads::{MAX_ENTRIES, MAX_OUTSIDE, Reads};
 use meson_protocol::files::open_file_to_change;
 use meson_protocol::{shell, stamps};
@@ -59,6 +60,17 @@ pub(super) struct Report {
     own: BTreeSet<String>,
     /// Its changes up to now.
     changed: BTreeSet<String>,
+    /// The files of SQLite, with their stamps before the first connection.
+    databases: BTreeMap<String, String>,
+    /// Whether another program or a native library may have used files.
+    has_unseen: bool,
+}
+
+/// Returns whether a file is on a disk of this machine alone. The next step cannot rely on it, and a check would miss it.
+fn is_of_agent(path: &str) -> bool {
+    let device = |path: &Path| path.metadata().map(|it| it.dev()).ok();
+    let own = [device(Path::new("/")), device(&std::env::temp_dir())];
+    own.contains(&device(Path::new(path)))
 }
 
 impl Report {
@@ -66,14 +78,34 @@ impl Report {
         self.offset == entries.bytes.len()
     }
 
-    /// Adds the new entries.
+    pub(super) fn is_whole(&self) -> bool {
+        self.has_begun && !self.has_unseen
+    }
+
+    /// Adds the new entries, and the changes that have none.
     pub(super) fn update(&mut self, entries: &Entries, setting: &Setting, work: Work) {
         if entries.has_gap {
+            self.has_unseen = true;
             return self.reads.add_unlisted_data();
         }
-        if self.is_current(entries) {
-            return;
+        if !self.is_current(entries) {
+            self.add_entries(entries, setting, work);
         }
+        for (path, before) in &self.databases {
+            if stamps::of(path).is_none_or(|it| it.text != *before) {
+                self.changed.insert(path.clone());
+            }
+        }
+        // A folder also changes with what the step writes in it.
+        let is_own = |path: &&String| {
+            let start = path.trim_end_matches("**");
+            let next = self.changed.range(start.to_owned()..).next();
+            next.is_some_and(|it| it == *path || (start.ends_with('/') && it.starts_with(start)))
+        };
+        self.own = self.reads.outside.keys().filter(is_own).cloned().collect();
+    }
+
+    fn add_entries(&mut self, entries: &Entries, setting: &Setting, work: Work) {
         let text = String::from_utf8_lossy(&entries.bytes[self.offset..]);
         self.offset = entries.bytes.len();
         let entries = text.split('\0').filter_map(|it| it.split_at_checked(1));
@@ -87,10 +119,18 @@ impl Report {
             BTreeSet::from_iter(found.filter(|it| !is_own(it)))
         };
         for &(kind, name) in &entries {
+            self.has_unseen |= "sn!".contains(kind);
             match (kind, name.strip_prefix("MESON_PARAM_")) {
                 ("b", _) => self.has_begun = true,
                 ("s", _) => self.reads.add_unseen_program(),
                 ("!", _) => self.reads.add_unlisted_data(),
+                ("l", _) => drop(self.reads.variables.insert(Reads::LISTED.to_owned())),
+                ("d", _) if setting.has_outside => {
+                    if let Some((stamp, path)) = name.split_once(':') {
+                        let known = self.databases.entry(path.to_owned());
+                        known.or_insert_with(|| stamp.to_owned());
+                    }
+                }
                 ("f", _) => self.reads.probed.add(name),
                 ("v", Some(parameter)) => {
                     let names = [parameter, parameter.trim_end_matches("_FILE")];
@@ -104,11 +144,20 @@ impl Report {
                 _ => {}
             }
         }
-        if setting.shell.is_some() {
-            let [read, probed, packages, created, changed, removed] =
+        if setting.has_outside {
+            let is_cluster = setting.shell.is_none();
+            let [read, mut probed, packages, created, changed, removed] =
                 ["r", "p", "i", "w", "wa", "x"].map(of_kind);
+            // `realpath` probes the folders around the sandbox, whose names differ on each agent.
+            probed.retain(|path| {
+                !setting
+                    .own
+                    .iter()
+                    .any(|it| it.starts_with(path) && !path.ends_with('/'))
+            });
             removed.iter().for_each(|it| self.reads.removed.add(it));
             let left = created.into_iter().filter(|it| Path::new(it).is_file());
+            let left = left.filter(|it| !(is_cluster && is_of_agent(it)));
             let room = MAX_ENTRIES.saturating_sub(self.reads.written.len());
             self.reads
                 .written
@@ -116,8 +165,9 @@ impl Report {
             self.changed.extend(changed.into_iter().map(str::to_owned));
             self.add_outside(&read, &probed, setting, work);
             for path in packages {
-                let stamp = stamps::of(path).map(|it| it.text).unwrap_or_default();
-                self.reads.packages.entry(path.to_owned()).or_insert(stamp);
+                let entry = [path, if is_cluster { stamps::PACKAGE } else { "" }].concat();
+                let stamp = stamps::of(&entry).map(|it| it.text).unwrap_or_default();
+                self.reads.packages.entry(entry).or_insert(stamp);
             }
         }
     }
@@ -149,26 +199,31 @@ impl Report {
             return self.reads.add_unlisted_data();
         }
         for path in paths {
-            // Another program may have changed it during the attempt, and after the read.
-            let is_late =
-                |it: &Stamp| read.contains(path) && it.changed_at > Some(setting.started_at);
-            let stamp = stamps::of(path).filter(|it| !is_late(it)).map(|it| it.text);
+            let stamp = stamps::of(path);
+            let is_late = |it: &Stamp| it.changed_at > Some(setting.started_at);
+            let (is_late, is_read) = (stamp.as_ref().is_some_and(is_late), read.contains(path));
+            // Python passes a path to native code after it has opened or probed it.
+            let is_seen = self.databases.contains_key(path) || (is_read && !self.has_unseen);
+            if is_late && !is_seen && Path::new(path).is_file() {
+                self.changed.insert(path.to_owned());
+            }
+            // Otherwise another program has changed it during the attempt, perhaps after the read.
+            let stamp = stamp.filter(|_| !(is_late && is_read)).map(|it| it.text);
             self.reads
                 .outside
                 .insert(path.to_owned(), stamp.unwrap_or_default());
         }
-        // A folder also changes with what the step writes in it.
-        let is_own = |path: &&String| {
-            let start = path.trim_end_matches("**");
-            let next = self.changed.range(start.to_owned()..).next();
-            next.is_some_and(|it| it == *path || (start.ends_with('/') && it.starts_with(start)))
-        };
-        self.own = self.reads.outside.keys().filter(is_own).cloned().collect();
     }
 
     /// Returns the record, with the present stamps of what the step has changed itself.
-    pub(super) fn reads(&self, work: Work) -> Reads {
+    pub(super) fn reads(&self, work: Work, key: Option<&NameKey>) -> Reads {
         let mut reads = self.reads.clone();
+        for path in &self.changed {
+            let left = stamps::of(path).filter(|it| it.changed_at.is_some());
+            if let Some((left, key)) = left.zip(key) {
+                reads.add_change(path, &left.text, key);
+            }
+        }
         for path in &self.own {
             match stamps::of(path) {
                 // A temporary file is no input, and a checkpoint is older than the last write.
@@ -192,6 +247,6 @@ impl Report {
     }
 
     pub(super) fn has_own_changes(&self) -> bool {
-        !self.own.is_empty()
+        !(self.changed.is_empty() && self.databases.is_empty())
     }
 }

@@ -7,7 +7,8 @@ Each process appends entries to the file `reads` in its task folder: a letter, a
     v      a variable, or `*`                             f      a path of the project that it has looked for or listed
     r, p   an outside path that it has read, or probed    i      the first file of an installed package
     w, a   an outside file that it has written, or grown  x      an outside path that it has deleted
-    !      entries are missing
+    l      it has listed the variables                    n      it has imported a library that reads files natively
+    !      entries are missing                            d      the stamp of a file of SQLite, a colon, and its path
 
 crates/executor/src/attempt/reads has the other side, and sees for itself which files of the project are opened.
 Any name may be a secret. The executor hides it in the record, and overwrites this file.
@@ -39,8 +40,12 @@ _STANDARD = os.path.join(os.path.dirname(os.__file__), "")
 # These differ between the machines of a cluster.
 _SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/lib/", "/lib64/", "/bin/", "/usr/lib", "/usr/share/", "/usr/bin/")
 _STARTS = ("subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn", "pty.spawn")
+# Their native code opens files.
+_NATIVE = {"h5py", "tables", "netCDF4", "duckdb", "_duckdb", "cv2", "safetensors", "lightgbm", "xgboost", "catboost"}
+_NATIVE |= {"tensorflow", "onnxruntime", "faiss", "lmdb", "rasterio", "osgeo", "fiona", "pyogrio", "soundfile", "av"}
+_NATIVE |= {"tokenizers", "sentencepiece", "fasttext", "llama_cpp", "SimpleITK", "apsw", "_dbm", "_gdbm", "pyarrow._fs"}
 _WRITES = os.O_WRONLY | os.O_RDWR
-_open = os.open
+_open, _stat = os.open, os.stat
 
 
 def _package_start(path: str) -> int:
@@ -78,6 +83,7 @@ class Observer:
         self._packages: tuple[str, ...] = ()
         self._changes = {"w": 0, "a": 0, "x": 0}
         self._characters = 0
+        self._databases: set[str] = set()
 
     def begin(self) -> None:
         if root := os.environ.get("MESON_SANDBOX"):
@@ -186,8 +192,21 @@ class Observer:
 
             path = unquote(urlsplit(path).path)
         if path not in ("", ":memory:"):
-            self.note_path("p", path)
-            self.note_path("p", f"{os.path.realpath(path) if os.path.islink(path) else path}-wal")
+            self._note_database(os.path.abspath(path))
+            self._note_database(f"{os.path.realpath(path) if os.path.islink(path) else os.path.abspath(path)}-wal")
+
+    def _note_database(self, path: str) -> None:
+        """Only the stamp before the first connection shows whether the step writes. See `version` in stamps.rs."""
+        self.note_path("p", path)
+        if path in self._databases or (f"p{path}" not in self._seen and f"w{path}" not in self._seen):
+            return
+        self._databases.add(path)
+        try:
+            status = _stat(path)
+            seconds, rest = divmod(status.st_mtime_ns, 10**9)
+            self.note(f"d{status.st_size} {seconds}.{rest}:{path}")
+        except OSError:
+            self.note(f"dnone:{path}")
 
     def _linked(self, source: Any, link: Any, *folders: int) -> None:
         """Reads through a link do not name the real path."""
@@ -207,6 +226,11 @@ class Observer:
             self._packages += (path[: -len("__init__.py")] if path.endswith("/__init__.py") else path,)
             self.note(f"i{path}")
 
+    def _imported(self, name: str, extension: str | None, *_: object) -> None:
+        if name in _NATIVE or name.partition(".")[0] in _NATIVE:
+            self.note("n")
+        self._loaded(extension or "")
+
     def _executed(self, code: CodeType) -> None:
         self._loaded(getattr(code, "co_filename", ""))
 
@@ -224,7 +248,7 @@ class Observer:
         handlers: dict[str, Callable[..., object]] = {
             "open": self._opened,
             "exec": self._executed,
-            "import": lambda name, extension, *_: self._loaded(extension or ""),
+            "import": self._imported,
             "os.symlink": self._linked,
             "os.link": lambda source, *_: self.note_path("r", source),
             "os.mkdir": lambda path, *_: self.note_path("a", path),
@@ -293,7 +317,7 @@ class Observer:
 
         @_untraced
         def note_all() -> None:
-            self.note("v*")
+            self.note("l")
             copied[:] = reversed([*iterate(os.environ)])
 
         def get(environ: object, name: Any) -> Any:
