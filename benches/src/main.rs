@@ -5,7 +5,7 @@
 //! * [`engine`]: no-op steps in one process, with a real log.
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
 //! * [`python`]: Python functions beside plain processes, Ray and Dask.
-//! * [`observing`]: the same functions with and without records of their reads.
+//! * [`observing`]: the same functions with and without records of their reads. [`reuse`]: the comparison of these records.
 //! * [`workers`]: many short steps on Slurm and on Kubernetes.
 //! * [`slurm`]: the wait on a busy Slurm, beside submitit.
 //! * [`functions`]: Python steps as scripts and as functions.
@@ -41,6 +41,7 @@ mod previous;
 mod project;
 mod python;
 mod retention;
+mod reuse;
 mod scripts;
 mod slurm;
 mod spark;
@@ -65,7 +66,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 35] = [
+const PARTS: [&str; 36] = [
     "matching",
     "offers",
     "scale",
@@ -73,6 +74,7 @@ const PARTS: [&str; 35] = [
     "launches",
     "python",
     "observing",
+    "reuse",
     "workers",
     "slurm",
     "functions",
@@ -286,6 +288,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "launches" => launches::measure(table)?,
         "python" => python::measure(table, plan)?,
         "observing" => observing::measure(table, plan)?,
+        "reuse" => reuse::measure(table, plan)?,
         "workers" => workers::measure(table)?,
         "slurm" => slurm::measure(table, plan)?,
         "functions" => functions::measure(table)?,

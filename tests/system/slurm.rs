@@ -657,3 +657,44 @@ wait
     );
     assert!(text.contains("status 403"), "{text}");
 }
+
+#[test]
+fn changed_file_repeats_its_reader_and_only_outside_reads_cost_a_job() {
+    let Some((slurm, dev)) = start(&ONE) else {
+        return;
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let reader = |name: &str| {
+        std::fs::write(path(name), "1").unwrap();
+        let run = format!("echo n=$(cat {}) >> $MESON_OUTPUT", path(name));
+        format!("{name} = command(run = {run:?}, outputs = [\"n\"], cache = True)\n")
+    };
+    let sum = r#"sum = command(run = "echo n=$((${{ a.n }} + ${{ b.n }})) >> $MESON_OUTPUT", outputs = ["n"], cache = True)"#;
+    let flow = "workflow(name = \"reads\", flow = start >> a >> b >> sum >> end)";
+    let reads = format!("{}{}{sum}\n{flow}\n", reader("a"), reader("b"));
+    let plain =
+        r#"workflow(name = "plain", flow = command(name = "p", run = "true", cache = True))"#;
+    let (reads, plain) = (dev.file("reads", &reads), dev.file("plain", plain));
+    // Slurm counts its jobs, also this held one.
+    let next_job = || {
+        let job = slurm.run("sbatch", &["--parsable", "--hold", "--wrap=true"]);
+        slurm.run("scancel", &[job.trim()]);
+        job.trim().parse::<u32>().unwrap()
+    };
+    let run_with_jobs = |file: &Path| {
+        let before = next_job();
+        let run = dev.succeeds(&dev.submit(file, &[]));
+        (run, next_job() - before - 1)
+    };
+    for file in [&reads, &plain] {
+        run_with_jobs(file);
+    }
+    assert_eq!((run_with_jobs(&plain).1, run_with_jobs(&reads).1), (0, 1));
+
+    std::fs::write(path("b"), "20").unwrap();
+    let (run, _) = run_with_jobs(&reads);
+    let states = ["a", "b", "sum"].map(|it| find_step(&run, it).unwrap()["state"].clone());
+    assert_eq!(states, ["memoized", "succeeded", "succeeded"], "{run:#}");
+    assert_eq!(find_step(&run, "sum").unwrap()["outputs"]["n"], 21);
+}

@@ -66,6 +66,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         || [
             "python",
             "observing",
+            "reuse",
             "training",
             "dynamic",
             "awaiting",
@@ -80,7 +81,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         setup::venv(&python, &PYTHON_PEERS)?;
         bench.env("MESON_PYTHON_PEERS", python.join("bin"));
     }
-    if (!selects || ["slurm", "workers", "torch"].into_iter().any(names))
+    if (!selects
+        || ["slurm", "workers", "torch", "reuse"]
+            .into_iter()
+            .any(names))
         && let Some(slurm) = Tool::named("slurm")
     {
         Tools::new()?.install(slurm)?;

@@ -5,8 +5,10 @@ use std::time::Duration;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
 use meson_core::ids::RunId;
-use meson_engine::{Coverage, RunFilter};
-use meson_protocol::api::{CancelRun, DrawRunId, RetryRun, RunAccepted, RunRetried, SubmitRun};
+use meson_engine::{Coverage, RunFilter, Submitter};
+use meson_protocol::api::{
+    AskVerdicts, CancelRun, DrawRunId, RetryRun, RunAccepted, RunRetried, SubmitRun,
+};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -34,26 +36,48 @@ pub(crate) async fn submit(
     sight: Sight,
     body: Json<SubmitRun>,
 ) -> Response {
-    let request = body.into_inner();
+    let submitter = admit(&state, &caller, &sight, &body).await?;
+    let accepted = state.engine.submit_for(body.into_inner(), submitter).await;
+    Ok(accepted_response(
+        &accepted.map_err(|error| sight.without_hints(error))?,
+    ))
+}
+
+async fn admit(
+    state: &Data<ApiOptions>,
+    caller: &Caller,
+    sight: &Sight,
+    request: &SubmitRun,
+) -> Result<Submitter, Refusal> {
     // Deserialization does not check ids. A stored run with an invalid one would break each list of runs.
     for id in request.id.iter().chain(&request.from) {
         run_id(id.as_str())?;
     }
     let submitter = caller.submitter(&request.definition)?;
     if let Some(bundle) = &request.bundle {
-        bundles::check(
-            &state,
-            &caller,
-            &sight,
-            bundle,
-            Some(&request.definition.name),
-        )
-        .await?;
+        let workflow = Some(request.definition.name.as_str());
+        bundles::check(state, caller, sight, bundle, workflow).await?;
     }
-    let accepted = state.engine.submit_for(request, submitter).await;
-    Ok(accepted_response(
-        &accepted.map_err(|error| sight.without_hints(error))?,
-    ))
+    Ok(submitter)
+}
+
+pub(crate) async fn verdicts(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
+    run: Path<String>,
+    body: Json<AskVerdicts>,
+) -> Response {
+    let run = check_owner(&state, &caller, &run).await?;
+    let (engine, AskVerdicts { retry, new_run }) = (&state.engine, body.into_inner());
+    let verdicts = match new_run {
+        None => engine.verdicts_of_retry(&run, &retry).await,
+        Some(new) => {
+            let submitter = admit(&state, &caller, &sight, &new).await?;
+            engine.verdicts_of_new_run(&run, new, submitter).await
+        }
+    };
+    Ok(HttpResponse::Ok().json(verdicts.map_err(|error| sight.without_hints(error))?))
 }
 
 /// Returns the response to a request that has no result.
@@ -177,9 +201,13 @@ pub(crate) async fn retry(
     let run = check_owner(&state, &caller, &run).await?;
     let (engine, from) = (&state.engine, body.from.as_deref());
     let iterations = match &body.condition {
+        Some(_) if !body.reuse.is_empty() => {
+            let problem = "a retry with `where` judges no results, so it takes no `reuse`";
+            return Err(Refusal::bad_request(problem, "remove one of the two"));
+        }
         Some(condition) => Some(engine.retry_iterations(&run, from, condition).await?),
         None => {
-            engine.retry(&run, from).await?;
+            engine.retry_with(&run, from, &body.reuse).await?;
             None
         }
     };

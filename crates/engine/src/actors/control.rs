@@ -1,10 +1,12 @@
 //! Calls that change a run.
 
+use std::time::Duration;
+
 use meson_actors::Recipient;
 use meson_core::ids::RunId;
 use meson_core::run::{Input, RunState};
 
-use super::messages::{Report, ReportError, RunMailbox};
+use super::messages::{CHECK_OF_REQUEST, Report, ReportError, RunMailbox};
 use super::node::RETRY;
 use super::{ActorLeader, ActorNode, stuck};
 use crate::foundation::error::EngineError;
@@ -63,6 +65,13 @@ shard_call! {
 
 impl ShardCall<ActorLeader> for ChangeRun {
     const ACTION: &'static str = "change the run";
+
+    fn wait(&self) -> Duration {
+        match self.input {
+            Input::Retry { .. } => CHECK_OF_REQUEST,
+            _ => Duration::ZERO,
+        }
+    }
 
     async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let Self { run, input } = self;

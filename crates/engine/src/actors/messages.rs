@@ -3,7 +3,9 @@
 //! A step reports to its run, and can start another run. With these traits, it imports none of the actors above it.
 
 use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::{MailboxError, Message};
 use futures::future::BoxFuture;
@@ -11,6 +13,7 @@ use meson_actors::{Recipient, Supervisor};
 use meson_consensus::Term;
 use meson_core::ids::{Attempt, Instance, NodeId, RunId};
 use meson_core::run::backlog::Backlog;
+use meson_core::run::judge::{Sights, Site};
 use meson_core::run::{AttemptPlacement, Failure, Input, LaunchSpec, SelectError};
 use meson_core::units::Timestamp;
 
@@ -26,6 +29,7 @@ pub(super) trait RunMailbox:
     Any
     + Recipient<Report>
     + Recipient<RetrySelected>
+    + Recipient<Look>
     + Recipient<RunCreated>
     + Recipient<StopAttempt>
     + Recipient<GetSteps>
@@ -110,6 +114,14 @@ pub(super) struct RetrySelected {
     pub(super) condition: String,
     pub(super) after: u32,
 }
+
+/// A retry or a dry run waits this long for the check of outside files. Clients wait 30 seconds for an answer.
+pub(super) const CHECK_OF_REQUEST: Duration = Duration::from_secs(20);
+
+/// Asks for the state of outside paths, for a dry run.
+#[derive(Debug, Clone, Message)]
+#[rtype(result = "Result<BTreeMap<Site, Sights>, ReportError>")]
+pub(super) struct Look(pub(super) BTreeMap<Site, BTreeSet<String>>);
 
 /// Asks for the details of an attempt. The reply is `None` if the attempt is not live.
 #[derive(Debug, Clone, Message)]

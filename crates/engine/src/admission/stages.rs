@@ -36,7 +36,7 @@ pub(crate) struct NewRun {
     pub(crate) header: RunHeader,
     /// As JSON.
     pub(crate) definition: Bytes,
-    plan: Arc<Plan>,
+    pub(crate) plan: Arc<Plan>,
 }
 
 impl NewRun {

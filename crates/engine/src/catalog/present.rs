@@ -8,9 +8,10 @@ use bytes::Bytes;
 use meson_artifacts::project::{self, Index, Part};
 use meson_artifacts::{Digest, bundle};
 use meson_core::ids::RunId;
-use meson_core::run::Reads;
-use meson_core::run::judge::{Change, Files, Present};
-use meson_protocol::{shell, stamps};
+use meson_core::run::Questions;
+use meson_core::run::judge::{Change, Files, Present, Sights, Site};
+use meson_core::run::takeover::Earlier;
+use meson_protocol::shell;
 use tokio::time::timeout;
 
 use super::bundles;
@@ -31,14 +32,7 @@ pub(crate) async fn files(
     let Some([old, new]) = file_digests(node, [old, new], CHUNKS_WITHIN).await? else {
         return Ok(None);
     };
-    let change = |path: &String| match (old.get(path), new.get(path)) {
-        (None, _) => Some(Change::Added),
-        (_, None) => Some(Change::Removed),
-        (old, new) => (old != new).then_some(Change::Edited),
-    };
-    let paths = old.keys().chain(new.keys());
-    let changes = paths.filter_map(|it| Some((it.clone(), change(it)?)));
-    Ok(Some(Arc::new(changes.collect())))
+    Ok(Some(Arc::new(Change::all(&old, &new))))
 }
 
 /// Returns the digests of the files in two bundles, without some that are equal. `None`: a bundle cannot be read in this time.
@@ -89,52 +83,59 @@ async fn unshared(node: &Node, packed: &Bytes, other: &Bytes) -> Option<Digests>
     files.inspect_err(warn).ok()
 }
 
-/// The variables and paths that some records name.
-#[derive(Default)]
-pub(crate) struct Wanted {
+/// Returns the facts for a run, without outside paths and files. Attempts without a record had the variables of `earlier`.
+pub(crate) async fn of_shells(
+    node: &Node,
+    run: &RunId,
     shells: BTreeSet<String>,
-    paths: BTreeSet<String>,
-    /// The run whose variables the attempts without a record have got.
-    pub(crate) earlier: Option<RunId>,
+    earlier: Option<RunId>,
+) -> Present {
+    let mut present = Present {
+        key: Some(node.secret().name_key()),
+        ..Present::default()
+    };
+    let Some((folder, run)) = node.options().shells.clone().zip(Some(run.clone())) else {
+        return present;
+    };
+    present.has_shell = true;
+    let looked = meson_consensus::blocking(move || {
+        let now = shell::Version::of(&shell::read(&folder, &run));
+        let stored = shells.into_iter().filter(|it| !it.is_empty());
+        let stored = stored.filter_map(|id| Some((shell::Version::load(&folder, &id)?, id)));
+        let earlier = earlier.map(|it| shell::read(&folder, &it));
+        let earlier = earlier.map(|it| (shell::Version::of(&it), String::new()));
+        let all = stored.chain(earlier);
+        all.map(|(then, id)| (id, then.changes(&now))).collect()
+    });
+    present.variables = looked.await.unwrap_or_default();
+    present
 }
 
-impl Wanted {
-    pub(crate) fn of<'r>(records: impl IntoIterator<Item = &'r Reads>) -> Self {
-        let mut wanted = Self::default();
-        for reads in records {
-            wanted.shells.insert(reads.shell.clone());
-            let read = reads.outside.keys().chain(reads.packages.keys());
-            wanted.paths.extend(read.chain(&reads.written).cloned());
-        }
-        wanted
+pub(crate) fn questions(all: &[Earlier]) -> Questions {
+    let mut questions = Questions::default();
+    for earlier in all {
+        questions.add_run(earlier.plan(), earlier.records());
     }
+    questions
+}
 
-    /// Returns their state for a run. Only `mesond dev` can see them.
-    pub(crate) async fn look(self, node: &Node, run: &RunId, files: Files) -> Present {
-        let key = node.secret().name_key();
-        let mut present = Present {
-            files,
-            key: Some(key.clone()),
-            ..Present::default()
+/// Gives earlier runs the facts for a new run with this bundle. The last two arguments belong to their [`questions`].
+pub(crate) async fn add_to(
+    node: &Node,
+    all: &mut [Earlier],
+    run: &RunId,
+    bundle: Option<&str>,
+    shells: BTreeSet<String>,
+    sights: BTreeMap<Site, Sights>,
+) -> Result<(), EngineError> {
+    for earlier in all {
+        let (id, old) = (&earlier.header().id, earlier.header().bundle.as_deref());
+        let present = Present {
+            files: Box::pin(files(node, old, bundle)).await?,
+            sights: sights.clone(),
+            ..of_shells(node, run, shells.clone(), Some(id.clone())).await
         };
-        let Some((folder, run)) = node.options().shells.clone().zip(Some(run.clone())) else {
-            return present;
-        };
-        present.has_shell = true;
-        let looked = meson_consensus::blocking(move || {
-            let now = shell::Version::of(&shell::read(&folder, &run));
-            let stored = self.shells.into_iter().filter(|it| !it.is_empty());
-            let stored = stored.filter_map(|id| Some((shell::Version::load(&folder, &id)?, id)));
-            let earlier = self.earlier.map(|it| shell::read(&folder, &it));
-            let earlier = earlier.map(|it| (shell::Version::of(&it), String::new()));
-            let variables = stored
-                .chain(earlier)
-                .map(|(then, id)| (id, then.changes(&now)));
-            let (stamps, mut finder) = (self.paths.into_iter(), stamps::Finder::new(key));
-            let stamps = stamps.filter_map(|path| finder.stamp(&path).map(|it| (path, it)));
-            (variables.collect(), stamps.collect())
-        });
-        (present.variables, present.stamps) = looked.await.unwrap_or_default();
-        present
+        earlier.set_present(present);
     }
+    Ok(())
 }

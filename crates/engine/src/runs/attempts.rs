@@ -85,10 +85,16 @@ impl ShardCall for ReadAccess {
 
     async fn serve(self, leader: Leader) -> Result<Option<AttemptAccess>, EngineError> {
         let (reader, task) = (leader.read().await?, &self.task);
-        let Some(StepOf { header, record, .. }) = StepOf::find(&leader, &reader, task)? else {
-            return Ok(None);
-        };
         let now = leader.node.now();
+        let Some(StepOf { header, record, .. }) = StepOf::find(&leader, &reader, task)? else {
+            let is_check = meson_protocol::check::is_recent(task, now);
+            let header = reader.header(&task.run)?.filter(|_| is_check);
+            return Ok(header.map(|it| AttemptAccess {
+                bundle: None,
+                owner: it.owner,
+                entered: None,
+            }));
+        };
         let late = if self.for_log {
             LATE_LOGS
         } else {

@@ -72,6 +72,7 @@ mod taken_over;
 mod tasks;
 mod time_left;
 mod tokens;
+mod verdicts;
 mod workflow_views;
 mod workflows;
 

@@ -10,6 +10,7 @@ use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::owner::Owner;
 use meson_core::run::view::{self, IterationPage};
 use meson_core::run::{Input, MAX_TAG_BYTES, MAX_TAGS, Origin, RunState, RunStatus};
+use meson_core::version::ClusterVersion;
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
 use tokio::time::Instant;
 
@@ -76,6 +77,17 @@ impl Engine {
         request: SubmitRun,
         submitter: Submitter,
     ) -> Result<RunAccepted, EngineError> {
+        let submission = self.submission(request, submitter).await?;
+        let id = submit::submit(&self.node, submission).await?;
+        Ok(RunAccepted { id })
+    }
+
+    #[boxed]
+    pub(super) async fn submission(
+        &self,
+        request: SubmitRun,
+        submitter: Submitter,
+    ) -> Result<Submission, EngineError> {
         let SubmitRun {
             id,
             definition,
@@ -133,7 +145,7 @@ impl Engine {
             (Some(id), None) => Some(self.check_chosen_id(id, owner).await?),
             (None, None) => None,
         };
-        let submission = Submission {
+        Ok(Submission {
             id,
             generation,
             params,
@@ -146,9 +158,7 @@ impl Engine {
             from,
             code,
             ..Submission::new(definition)
-        };
-        let id = submit::submit(&self.node, submission).await?;
-        Ok(RunAccepted { id })
+        })
     }
 
     /// Refuses an id that a registered workflow of another owner may need.
@@ -207,6 +217,36 @@ impl Engine {
     /// The run or the step does not exist, the run has not ended, or its shard is unavailable.
     #[boxed]
     pub async fn retry(&self, run: &RunId, from: Option<&str>) -> Result<(), EngineError> {
+        self.retry_with(run, from, &[]).await
+    }
+
+    /// Does the same, and keeps the results of the steps in `reuse` in spite of changes.
+    ///
+    /// # Errors
+    /// See [`retry`](Self::retry).
+    #[boxed]
+    pub async fn retry_with(
+        &self,
+        run: &RunId,
+        from: Option<&str>,
+        reuse: &[String],
+    ) -> Result<(), EngineError> {
+        let key = ShardKey::run(run);
+        let Some(input) = self.retry_input(run, from, reuse).await? else {
+            return self.node.ask(&key, ResumeRun { run: run.clone() }).await;
+        };
+        let run = run.clone();
+        self.node.ask(&key, ChangeRun { run, input }).await
+    }
+
+    /// Returns `None` for a stuck run.
+    #[boxed]
+    pub(super) async fn retry_input(
+        &self,
+        run: &RunId,
+        from: Option<&str>,
+        reuse: &[String],
+    ) -> Result<Option<Input>, EngineError> {
         let RunSummary {
             state,
             retries,
@@ -220,12 +260,11 @@ impl Engine {
             remedy,
         };
         if state == STUCK {
-            if from.is_some() {
+            if from.is_some() || !reuse.is_empty() {
                 let remedy = "retry it without a step, or cancel it first";
                 return Err(wrong_state("retry a step of", state, remedy));
             }
-            let call = ResumeRun { run: run.clone() };
-            return self.node.ask(&ShardKey::run(run), call).await;
+            return Ok(None);
         }
         if state == RunStatus::PAUSED {
             let remedy = "continue it with `mesonctl resume RUN`";
@@ -243,15 +282,18 @@ impl Engine {
             Some(step) => Some(self.find_step(run, step).await?),
             None => None,
         };
-        let call = ChangeRun {
-            run: run.clone(),
-            input: Input::Retry {
-                from,
-                after: Some(retries),
-                outdated: BTreeMap::new(),
-            },
-        };
-        self.node.ask(&ShardKey::run(run), call).await
+        let mut kept = Vec::new();
+        for step in reuse {
+            // A leader of an earlier release would ignore them.
+            self.node.require(ClusterVersion::OUTSIDE_READS).await?;
+            kept.push(self.find_step(run, step).await?);
+        }
+        Ok(Some(Input::Retry {
+            from,
+            after: Some(retries),
+            reuse: kept,
+            judged: Box::default(),
+        }))
     }
 
     /// Deletes a run that has ended, with its history and logs. Its artifacts stay in the registry.

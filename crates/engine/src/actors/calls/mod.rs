@@ -2,6 +2,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod dynamic;
+pub(crate) mod look;
 pub(crate) mod retry;
 pub(crate) mod stacks;
 pub(crate) mod training;

@@ -13,25 +13,28 @@ use futures::future::join_all;
 use meson_backoff::Backoff;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::Instance;
-use meson_core::run::judge::{Cached, Files, Provenance, Verdict};
-use meson_core::run::{Input, Outcome, ResolvedArtifact, ResultKey, Reuse};
+use meson_core::run::judge::{Cached, Doubts, Files, Present, Verdict};
+use meson_core::run::{Input, Outcome, Questions, ResolvedArtifact, ResultKey, Reuse};
 use meson_core::version::ClusterVersion;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tracing::warn;
 
 use super::RunActor;
 use super::inbox::PendingInput;
+use super::lookout::{Lookout, Purpose};
 use crate::actors::ActorLeader;
 use crate::catalog::artifacts::PutArtifact;
 use crate::catalog::copies::files_in;
 use crate::catalog::groups::stands_alone;
 use crate::catalog::outbox;
-use crate::catalog::present::{self, Wanted};
-use crate::catalog::results::{FindResult, Outputs, PutResult, Recipient, Results, StepResult};
+use crate::catalog::present;
+use crate::catalog::results::{
+    FindResult, Finding, Outputs, PutResult, Recipient, Results, StepResult,
+};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{ArtifactEntry, allows};
-use crate::routing::ShardCall;
+use crate::routing::{Node, ShardCall};
 
 /// Earlier results whose files one run checks at a time.
 pub(super) const CHECKS: usize = 32;
@@ -53,28 +56,45 @@ pub(super) struct NewResults {
 pub(super) struct Compared(Rc<Mutex<BTreeMap<Option<String>, Files>>>);
 
 impl Compared {
-    async fn judge(
-        &self,
-        results: &Results,
-        cached: &Cached,
-        provenance: Option<&Provenance>,
-        bundle: Option<&str>,
-    ) -> Verdict {
-        let (node, old) = (
-            &results.leader.node,
-            provenance.and_then(|it| it.bundle.clone()),
-        );
-        let files = match self.0.lock().await.entry(old) {
+    async fn files(&self, node: &Node, old: Option<String>, new: Option<&str>) -> Files {
+        match self.0.lock().await.entry(old) {
             Entry::Occupied(known) => known.get().clone(),
             // A bundle in a lost region repeats the step, and must not stop the run.
-            Entry::Vacant(new) => {
-                let files = Box::pin(present::files(node, new.key().as_deref(), bundle)).await;
-                new.insert(files.ok().flatten()).clone()
+            Entry::Vacant(unknown) => {
+                let files = Box::pin(present::files(node, unknown.key().as_deref(), new)).await;
+                unknown.insert(files.ok().flatten()).clone()
             }
-        };
-        let wanted = Wanted::of(provenance.map(|it| &it.reads));
-        cached.judge(provenance, &wanted.look(node, &results.run, files).await)
+        }
     }
+}
+
+/// Judges the result that the cache has found.
+async fn judge(
+    results: &Results,
+    cached: &Cached,
+    found: &Finding,
+    files: Files,
+    lookout: &Lookout,
+    checks: &Semaphore,
+) -> Verdict {
+    let (provenance, mut questions) = (found.provenance.as_deref(), Questions::default());
+    if let Some(provenance) = provenance {
+        questions.add(&cached.site, &provenance.reads, true);
+    }
+    lookout.expect(questions.paths.clone());
+    let _permit = checks.acquire().await;
+    let shells = present::of_shells(&results.leader.node, &results.run, questions.shells, None);
+    let mut present = Present {
+        files,
+        ..shells.await
+    };
+    if let Some(Reuse::From(run)) = found.reuse.as_ref().filter(|_| !questions.paths.is_empty())
+        && let Ok(run) = run.parse()
+    {
+        lookout.expect_run(run, results.owner.clone()).await;
+    }
+    present.sights = lookout.look(questions.paths, Purpose::Cache).await;
+    cached.judge(provenance, &present)
 }
 
 impl RunActor {
@@ -206,22 +226,27 @@ impl RunActor {
         let (results, copier, checks) = (self.results(), self.copier(), Arc::clone(&self.checks));
         let (force, recipient) = (self.run.header().force, self.recipient(&instance));
         let (cached, compared) = (self.run.cached(&instance), self.compared.clone());
-        let bundle = self.run.header().bundle.clone();
+        let (bundle, lookout) = (self.run.header().bundle.clone(), Rc::clone(&self.lookout));
         let found = async move {
             let (Some(key), Some(recipient), false) = (key, recipient, force) else {
-                return (None, None, None);
+                return (None, None, None, Doubts::new());
             };
             let found = retry(FindResult::ACTION, || {
                 Box::pin(results.find(&key, &artifacts))
             })
             .await;
-            let miss = |why: String| (None, found.reuse.as_ref().map(|_| Reuse::Not(why)), None);
+            let miss = |why: String| {
+                let reuse = found.reuse.as_ref().map(|_| Reuse::Not(why));
+                (None, reuse, None, Doubts::new())
+            };
+            let mut doubts = Doubts::new();
             if let Some(cached) = cached.filter(|_| found.outputs.is_some()) {
-                let _permit = checks.acquire().await;
-                let provenance = found.provenance.as_deref();
-                let verdict = compared.judge(&results, &cached, provenance, bundle.as_deref());
-                if let Verdict::Repeat(why) = Box::pin(verdict).await {
-                    return miss(why);
+                let old = found.provenance.as_ref().and_then(|it| it.bundle.clone());
+                let files = compared.files(&results.leader.node, old, bundle.as_deref());
+                let files = files.await;
+                match Box::pin(judge(&results, &cached, &found, files, &lookout, &checks)).await {
+                    Verdict::Repeat(why) => return miss(why),
+                    Verdict::Keep(found) | Verdict::Resume(found) => doubts = found,
                 }
             }
             let files = found.outputs.as_ref().map(files_in).unwrap_or_default();
@@ -241,13 +266,14 @@ impl RunActor {
                 retry(PutResult::ACTION, || results.put(copy.clone())).await;
             }
             let reads = found.provenance.map(|it| Box::new(it.reads));
-            (found.outputs, found.reuse, reads)
+            (found.outputs, found.reuse, reads, doubts)
         };
         ctx.spawn(found.into_actor(self).map(move |found, actor, ctx| {
-            let (found, reuse, reads) = found;
+            let (found, reuse, reads, doubts) = found;
             if found.is_none() && actor.run.takes_over(&instance) {
                 return actor.take_over(instance, reuse, ctx);
             }
+            actor.warn(&instance, doubts);
             let input = Input::ArtifactsLookedUp {
                 instance,
                 found,

@@ -13,7 +13,8 @@ use meson_core::definition::{Builtin, Definition, StepKind};
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::backlog::Backlogs;
-use meson_core::run::judge::Cached;
+use meson_core::run::journal::Change;
+use meson_core::run::judge::{Cached, Site};
 use meson_core::run::record::{StepPhase, StepRecord, Work};
 use meson_core::run::takeover::{self, Earlier, Found, Takeover};
 use meson_core::run::{
@@ -135,8 +136,13 @@ impl LoadedRun {
         let pace = self.backlogs.pace();
         let mut events = decide_at_pace(&self.plan, &self.records, input, now, pace)?;
         let version = version.max(self.version);
-        // Without a record, the judge assumes that the step has read everything.
-        events.retain(|it| !matches!(it, RunEvent::Observed { .. }) || version >= Some(it.needs()));
+        // Without a record, the judge assumes that the step has read everything. The others only inform the user.
+        let is_optional = |event: &RunEvent| match event {
+            RunEvent::Observed { .. } | RunEvent::ResultsOutdated { .. } => true,
+            RunEvent::Dynamic { change, .. } => matches!(**change, Change::Warned(_)),
+            _ => false,
+        };
+        events.retain(|it| !is_optional(it) || version >= Some(it.needs()));
         for event in &mut events {
             event.fit_to(version);
             apply(&mut self.records, event);
@@ -337,7 +343,12 @@ impl LoadedRun {
     }
 
     pub(super) fn cached(&self, instance: &Instance) -> Option<Cached> {
-        Cached::of(self.plan.step(instance.node)?, &self.header)
+        Cached::of(&self.plan, self.plan.step(instance.node)?, &self.header)
+    }
+
+    pub(super) fn site(&self, instance: &Instance) -> Option<Site> {
+        let step = self.plan.step(instance.node)?;
+        Some(Site::of(&self.plan, step, &self.header.owner))
     }
 
     pub(super) fn takes_over(&self, instance: &Instance) -> bool {

@@ -15,6 +15,7 @@
 //! * [`copies`]: before that, copies the files of a global run to a second region.
 //! * [`select`]: repeats the iterations for which a condition is true.
 //! * [`takeover`]: gets results and checkpoints from the run that this one continues.
+//! * [`retry`]: judges the results before a retry. [`lookout`] and [`check`] find the facts for all three.
 //! * [`timers`]: one timer for all deadlines of the run. [`slot`]: the limit of active runs.
 //!
 //! There is one proposal at a time, and nothing leaves the actor before it is committed. The
@@ -25,11 +26,13 @@
 mod aliases;
 mod artifacts;
 mod backlog;
+mod check;
 mod commit;
 mod copies;
 mod effects;
 mod inbox;
 mod loaded;
+mod lookout;
 mod retry;
 mod select;
 mod slot;
@@ -37,6 +40,7 @@ mod takeover;
 mod timers;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,8 +54,10 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
+use self::check::Checker;
 use self::inbox::{Inbox, PendingInput};
 use self::loaded::LoadedRun;
+use self::lookout::Lookout;
 use self::timers::Timers;
 use super::ActorNode;
 use super::load::Counted;
@@ -158,6 +164,7 @@ pub(super) struct RunActor {
     /// Limits how many earlier results have their files checked at the same time.
     checks: Arc<Semaphore>,
     compared: artifacts::Compared,
+    lookout: Rc<Lookout>,
     /// Set while the run has ended and the actor waits for its last attempts or for a message.
     ended_since: Option<Instant>,
     /// Attempts that are being stopped. A restarted step actor has to know this.
@@ -212,9 +219,18 @@ async fn build(seed: RunSeed, scope: Scope) -> Result<RunActor, BoxError> {
         .max_children(seed.node.limits().run_attempts)
         .shutdown_within(Duration::from_secs(5));
     seed.node.metrics().active_runs.inc();
+    let steps = scope.supervisor(options);
+    let checker = Checker {
+        leader: seed.node.leader_in(&seed.shard, seed.term),
+        run: seed.run.clone(),
+        residency: run.definition().residency.clone(),
+        steps: steps.clone(),
+        started: Default::default(),
+    };
     Ok(RunActor {
+        lookout: Lookout::new(checker),
         _load: seed.node.load().count(&run.header().owner),
-        steps: scope.supervisor(options),
+        steps,
         run,
         seed,
         inbox: Inbox::default(),
@@ -278,6 +294,7 @@ impl Handler<Report> for RunActor {
 
     fn handle(&mut self, Report { input }: Report, ctx: &mut Self::Context) -> Self::Result {
         let (reply, committed) = oneshot::channel();
+        self.lookout.note(&input);
         self.judge_before_retry(PendingInput::with_reply(input, reply), ctx);
         Box::pin(async move { committed.await.unwrap_or(Err(ReportError::NotCommitted)) })
     }

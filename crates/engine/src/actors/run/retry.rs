@@ -1,16 +1,19 @@
-//! Adds the outdated results to a retry.
+//! Judges the results of an ended run before its retry, and looks at outside paths for a dry run.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use actix::prelude::*;
 use meson_actors::crash;
-use meson_core::run::Input;
-use meson_core::run::outdated::{Outdated, all_reads, outdated};
+use meson_core::run::judge::{Sights, Site};
+use meson_core::run::outdated::Retry;
+use meson_core::run::{Input, Questions};
 
 use super::RunActor;
 use super::inbox::PendingInput;
-use crate::actors::messages::ReportError;
-use crate::catalog::present::Wanted;
+use super::lookout::Purpose;
+use crate::actors::messages::{Look, ReportError};
+use crate::catalog::present;
 use crate::routing::Node;
 
 impl RunActor {
@@ -20,50 +23,59 @@ impl RunActor {
         mut pending: PendingInput,
         ctx: &mut Context<Self>,
     ) {
-        let is_due = match pending.input {
-            Input::Retry { after, .. } => after.is_none_or(|it| it >= self.run.generation()),
-            _ => false,
+        let (from, reuse) = match &pending.input {
+            Input::Retry {
+                from, after, reuse, ..
+            } if self.run.has_ended() && after.is_none_or(|it| it >= self.run.generation()) => {
+                (*from, reuse.clone())
+            }
+            _ => return self.receive(pending, ctx),
         };
-        // Other coordinators see nothing that can change within a run.
-        if !is_due || !self.run.has_ended() || self.seed.node.options().shells.is_none() {
-            return self.receive(pending, ctx);
-        }
         let (node, run) = (Node::clone(&self.seed.node), self.seed.run.clone());
-        let (plan, records) = self.run.take_records();
+        let ((plan, records), lookout) = (self.run.take_records(), Rc::clone(&self.lookout));
         let judged = async move {
-            let wanted = Wanted::of(all_reads(&records));
-            let present = wanted.look(&node, &run, Some(Arc::default())).await;
-            meson_consensus::blocking(move || (outdated(&plan, &records, &present), records)).await
+            let mut questions = Questions::default();
+            questions.add_run(&plan, &records);
+            let mut present = present::of_shells(&node, &run, questions.shells, None).await;
+            present.sights = lookout.look(questions.paths, Purpose::Request).await;
+            let judge = move || {
+                let retry = Retry {
+                    plan: &plan,
+                    records: &records,
+                    from,
+                    reuse: &reuse,
+                };
+                let judged = retry.judge(&present);
+                (retry.refusal(&judged), judged, records)
+            };
+            meson_consensus::blocking(judge).await
         };
         // The actor handles nothing else until it has its records again.
         ctx.wait(judged.into_actor(self).map(move |judged, actor, ctx| {
-            let (found, records) = match judged {
+            let (refusal, found, records) = match judged {
                 Ok(judged) => judged,
                 Err(error) => crash(format!("cannot judge the results of the run: {error}")),
             };
             actor.run.return_records(records);
-            if let Input::Retry { from, outdated, .. } = &mut pending.input {
-                if let Some(reason) = actor.refusal(&found).filter(|_| from.is_none())
-                    && let Some(reply) = pending.reply.take()
-                {
-                    // The sender may have stopped waiting.
-                    return drop(reply.send(Err(ReportError::Rejected(reason))));
-                }
-                *outdated = found.steps;
+            if let Some(reason) = refusal
+                && let Some(reply) = pending.reply.take()
+            {
+                // The sender may have stopped waiting.
+                return drop(reply.send(Err(ReportError::Rejected(reason))));
+            }
+            if let Input::Retry { judged, .. } = &mut pending.input {
+                **judged = found;
             }
             actor.receive(pending, ctx);
         }));
     }
+}
 
-    /// A checkpoint can be the work of days, so only the user gives it up.
-    fn refusal(&self, found: &Outdated) -> Option<String> {
-        let name = |node| Some(&self.run.definition().step(node)?.name);
-        let (&step, why) = found.steps.first_key_value()?;
-        let (step, loser, run) = (name(step)?, name(found.loses_checkpoint?)?, &self.seed.run);
-        Some(format!(
-            "cannot retry the run: step {step} must run again ({why}), and step {loser} would lose its checkpoint; to accept \
-             that, retry with `--from {step}`; to keep both, repeat your `mesonctl run` with `--from {run} --reuse {step} \
-             --reuse {loser}`"
-        ))
+impl Handler<Look> for RunActor {
+    type Result = ResponseFuture<Result<BTreeMap<Site, Sights>, ReportError>>;
+
+    fn handle(&mut self, Look(paths): Look, _: &mut Self::Context) -> Self::Result {
+        let lookout = Rc::clone(&self.lookout);
+        Box::pin(async move { Ok(lookout.look(paths, Purpose::Request).await) })
     }
 }

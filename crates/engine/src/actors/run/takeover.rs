@@ -7,16 +7,16 @@ use actix::prelude::*;
 use meson_core::definition::StepKind;
 use meson_core::ids::{Instance, RunId};
 use meson_core::residency::Residency;
-use meson_core::run::judge::Verdict;
-use meson_core::run::outdated::all_reads;
+use meson_core::run::judge::{Doubts, Present, Site, Verdict};
 use meson_core::run::takeover::{Found, Takeover};
-use meson_core::run::{Input, Origin, Reuse, Taken};
+use meson_core::run::{Input, Origin, Questions, Reuse, Taken};
 use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::RunActor;
+use super::lookout::{Lookout, Purpose};
 use crate::catalog::copies::{Copier, files_in};
-use crate::catalog::present::{self, Wanted};
+use crate::catalog::present;
 use crate::catalog::results::Recipient;
 use crate::foundation::error::EngineError;
 use crate::routing::Node;
@@ -44,6 +44,7 @@ pub(super) struct Transfer {
     copier: Option<Copier>,
     curves: Curves,
     slots: Semaphore,
+    lookout: Rc<Lookout>,
 }
 
 impl RunActor {
@@ -93,28 +94,43 @@ impl RunActor {
                 _ => None,
             });
         let (at, recipient) = (instance.clone(), self.recipient(&instance));
+        let site = self.run.site(&instance).unwrap_or_default();
         let taken = async move {
             let _slot = transfer.slots.acquire().await;
-            if let Some(why) = transfer.changed_meanwhile(&found).await {
-                return (Taken::not(why), true);
-            }
+            let doubts = match Box::pin(transfer.judge_again(&found, &site)).await {
+                Verdict::Repeat(why) => return (Taken::not(why), None),
+                Verdict::Keep(more) | Verdict::Resume(more) => {
+                    [found.doubts.clone(), more].concat()
+                }
+            };
             let taken =
                 patiently(|| transfer.bring(&found, &at, called.clone(), recipient.as_ref())).await;
-            (
-                taken.unwrap_or_else(|error| Taken::not(error.to_string())),
-                false,
-            )
+            let taken = taken.unwrap_or_else(|error| Taken::not(error.to_string()));
+            (taken, Some(doubts))
         };
         ctx.spawn(
             taken
                 .into_actor(self)
-                .map(move |(taken, is_changed), actor, ctx| {
-                    if let (Source::Loaded(takeover, _), true) = (&mut actor.source, is_changed) {
-                        takeover.note_changed(&instance);
+                .map(move |(taken, doubts), actor, ctx| {
+                    match (doubts, &mut actor.source) {
+                        (None, Source::Loaded(takeover, _)) => takeover.note_changed(&instance),
+                        (Some(doubts), _) if !matches!(taken.reuse, Reuse::Not(_)) => {
+                            actor.warn(&instance, doubts);
+                        }
+                        _ => {}
                     }
                     actor.give(instance, taken, ctx);
                 }),
         );
+    }
+
+    /// Must be called before a step gets earlier work.
+    pub(super) fn warn(&mut self, instance: &Instance, doubts: Doubts) {
+        if !doubts.is_empty() {
+            let instance = instance.clone();
+            self.inbox
+                .push_internal(Input::Doubted { instance, doubts });
+        }
     }
 
     fn give(&mut self, instance: Instance, taken: Taken, ctx: &mut Context<Self>) {
@@ -136,16 +152,13 @@ impl RunActor {
             owner: header.owner.clone(),
             residency: self.run.definition().residency.clone(),
         };
+        let lookout = Rc::clone(&self.lookout);
         let loaded = async move {
             let load = || async {
                 let (mut all, mut curves) = (open.clone().load(&node).await?, Curves::default());
-                for it in &mut all {
-                    let old = it.header().bundle.as_deref();
-                    let files = Box::pin(present::files(&node, old, bundle.as_deref())).await?;
-                    let mut wanted = Wanted::of(all_reads(it.records()));
-                    wanted.earlier = Some(it.header().id.clone());
-                    it.set_present(wanted.look(&node, &run, files).await);
-                }
+                let Questions { shells, paths } = present::questions(&all);
+                let sights = lookout.look(paths, Purpose::Takeover).await;
+                present::add_to(&node, &mut all, &run, bundle.as_deref(), shells, sights).await?;
                 if let Some(stores) = &node.options().stores {
                     for it in &all {
                         curves
@@ -170,6 +183,7 @@ impl RunActor {
                         copier: actor.copier(),
                         curves,
                         slots: Semaphore::new(PARALLEL),
+                        lookout: Rc::clone(&actor.lookout),
                     };
                     Source::Loaded(actor.run.takeover(all), Rc::new(transfer))
                 }
@@ -186,18 +200,20 @@ impl RunActor {
 
 impl Transfer {
     /// The facts are from the start of the run. A cached step or a called workflow may have written outside data since.
-    async fn changed_meanwhile(&self, found: &Found) -> Option<String> {
-        let reads = found
-            .taken
-            .reads
-            .as_deref()
-            .filter(|it| !it.outside.is_empty())?;
-        found.taken.outputs.as_ref().filter(|_| !found.is_wished)?;
-        let present = Wanted::of([reads]).look(&self.node, &self.run, None).await;
-        match present.judge_outside(reads) {
-            Verdict::Repeat(why) => Some(why),
-            _ => None,
-        }
+    async fn judge_again(&self, found: &Found, site: &Site) -> Verdict {
+        let is_judged = found.taken.outputs.is_some() && !found.is_wished;
+        let reads = found.taken.reads.as_deref();
+        let Some(reads) = reads.filter(|it| is_judged && !it.outside.is_empty()) else {
+            return Verdict::Keep(Doubts::new());
+        };
+        let paths = [(site.clone(), reads.outside.keys().cloned().collect())].into();
+        let present = Present {
+            sights: self.lookout.look(paths, Purpose::Takeover).await,
+            own: found.own.clone(),
+            key: Some(self.node.secret().name_key()),
+            ..Present::default()
+        };
+        present.judge_outside(reads, site, &found.task.step)
     }
 
     async fn bring(

@@ -63,11 +63,7 @@ pub(super) async fn resume(node: &ActorNode, run: &RunId) -> Result<(), EngineEr
     else {
         return Ok(());
     };
-    let input = Input::Retry {
-        from: None,
-        after: Some(ended.retries),
-        outdated: Default::default(),
-    };
+    let input = Input::retry(None, Some(ended.retries));
     node.ask(
         &ShardKey::run(run),
         ChangeRun {

@@ -182,7 +182,7 @@ impl StepActor {
 
     /// Returns the terms for a worker. `None`: the attempt needs a task of its own, because the task has an image, an
     /// account, a volume for Spark, options of `sbatch` or ports of the step. A confined attempt too, because a worker may report
-    /// to any coordinator.
+    /// to any coordinator, and a check, which is no stored attempt.
     fn worker_terms(&self, spec: &LaunchSpec) -> Option<WorkerTerms> {
         let (node, pool) = (&self.seed.node, self.state.pool());
         let life = node.options().brokers.as_ref()?.worker_life(pool)?;
@@ -193,6 +193,7 @@ impl StepActor {
             && self.seed.residency.is_anywhere()
             && !spec.env.contains_key(meson_protocol::task::SBATCH)
             && spec.resources.ports == 0
+            && !meson_protocol::check::is_check(spec)
             && !meson_protocol::spark::is_spark(spec);
         let version = node.peer_table().version();
         let pool = pool.to_owned();

@@ -21,7 +21,7 @@ use serde_json::Value;
 use self::expiry::Edit;
 pub(crate) use self::expiry::delete_unused;
 pub(crate) use self::files::Recipient;
-pub(crate) use self::search::Results;
+pub(crate) use self::search::{Finding, Results};
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::machine::{Entry, RESULTS, Reader, Stored};

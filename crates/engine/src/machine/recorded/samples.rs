@@ -784,6 +784,8 @@ fn continuation() -> Vec<RunEvent> {
                 packages: [("/site-packages/six.py".to_owned(), "7 1.5".to_owned())].into(),
                 outside: [("/data/".to_owned(), "41d2".to_owned())].into(),
                 written: ["/data/model".to_owned()].into(),
+                changed: [("/\07a1c/\0e4f2".to_owned(), "58b0".to_owned())].into(),
+                extent: meson_core::run::reads::Extent::Partial,
                 ..Reads::unknown()
             })),
         },
@@ -860,6 +862,7 @@ fn dynamic_calls() -> Vec<RunEvent> {
         }),
         appended(Entry::Retried {
             from: Some("train".to_owned()),
+            reuse: vec!["load".to_owned()],
         }),
         appended(started),
         appended(Entry::Turn(journal::Turn {

@@ -1,0 +1,151 @@
+//! Runs a [`check`] on an agent. A step actor carries it out, and reports to no run.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use meson_actors::Supervisor;
+use meson_core::definition::SBATCH;
+use meson_core::expression::{Expression, Piece, ResolvedText};
+use meson_core::ids::{Instance, NodeId};
+use meson_core::residency::Residency;
+use meson_core::run::judge::{Sight, Site};
+use meson_core::run::{Input, LaunchSpec, Outcome};
+use meson_core::units::{self, Timestamp};
+use meson_protocol::check;
+use meson_protocol::task::TaskPayload;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::actors::ActorLeader;
+use crate::actors::messages::{
+    AttemptDetails, DescribeAttempt, Lineage, ParentRun, Reply, ReportError,
+};
+use crate::actors::step::{self, KillStep, StepSeed};
+
+/// A short limit lets Slurm start the job between longer ones.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Starts the checks of one run.
+pub(super) struct Checker {
+    pub(super) leader: ActorLeader,
+    pub(super) run: meson_core::ids::RunId,
+    pub(super) residency: Residency,
+    /// The supervisor of the run's attempts.
+    pub(super) steps: Supervisor,
+    pub(super) started: std::cell::Cell<u32>,
+}
+
+impl Checker {
+    /// Returns a sight for each path, or why there are none.
+    pub(super) async fn check(
+        &self,
+        site: &Site,
+        paths: &[String],
+        within: Duration,
+    ) -> Result<Vec<Sight>, String> {
+        let (node, now) = (&self.leader.node, self.leader.node.now());
+        if let Some(problem) = (node.missing_pool(&site.regions)).filter(|_| site.pool.is_empty()) {
+            return Err(problem);
+        }
+        let number = self.started.replace(self.started.get().wrapping_add(1));
+        let task = check::task(&self.run, now, number);
+        let mut spec = TaskPayload::of(task.clone(), check::program()).spec;
+        check::ask(&mut spec, paths);
+        place(&mut spec, site);
+        let (ended, outcome) = oneshot::channel();
+        let ended = Mutex::new(Some(ended));
+        let route = node.route(&self.run, &site.pool, &site.regions);
+        let pool = route.pool().to_owned();
+        let seed = StepSeed {
+            entered_at: None,
+            node: node.clone(),
+            _load: Arc::new(node.load().count(&site.owner)),
+            parent: Arc::new(Asker { spec, now, ended }),
+            instance: Instance::new(NodeId(0), task.path.clone()),
+            task,
+            term: self.leader.term,
+            limits: BTreeMap::new(),
+            tasks: 1,
+            claim: None,
+            route,
+            residency: self.residency.clone(),
+            since: None,
+        };
+        let child = self.steps.start_child(step::child(seed, None));
+        let child = child.map_err(|_| "the run has no room for another task".to_owned())?;
+        match timeout(within, outcome).await {
+            Ok(Ok(Outcome::Succeeded { outputs })) => check::sights(&outputs)
+                .filter(|it| it.len() == paths.len())
+                .ok_or_else(|| format!("the executor of pool {pool} has an earlier release")),
+            Ok(Ok(Outcome::Failed(it))) => {
+                Err(format!("the check in pool {pool} failed: {}", it.message))
+            }
+            Ok(_) => Err(format!("the check in pool {pool} was stopped")),
+            Err(_) => {
+                // If the actor is gone, the broker kills the task.
+                let _ = child.try_send(KillStep);
+                Err(format!(
+                    "pool {pool} has not run the check within {within:?}"
+                ))
+            }
+        }
+    }
+}
+
+fn place(spec: &mut LaunchSpec, site: &Site) {
+    spec.owner = site.owner.clone();
+    spec.pool.clone_from(&site.pool);
+    spec.region = site.regions.first().cloned().unwrap_or_default();
+    spec.require = site.require.clone().map(Expression);
+    spec.timeout = Some(units::Duration::from_secs(TIMEOUT.as_secs()));
+    if let Some(options) = &site.sbatch {
+        let options = ResolvedText(vec![Piece::Text(options.clone())]);
+        spec.env.insert(SBATCH.to_owned(), options);
+    }
+}
+
+/// Takes the place of a run for the actor of a check. Nothing needs a commit, because a check may run twice.
+struct Asker {
+    spec: LaunchSpec,
+    now: Timestamp,
+    ended: Mutex<Option<oneshot::Sender<Outcome>>>,
+}
+
+impl ParentRun for Asker {
+    fn report(&self, input: Input) -> Reply<Result<(), ReportError>> {
+        let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Input::Ended { outcome, .. } = input
+            && let Some(ended) = ended.take()
+        {
+            // The run may have stopped waiting.
+            let _ = ended.send(outcome);
+        }
+        Box::pin(async { Ok(Ok(())) })
+    }
+
+    fn describe(&self, _: DescribeAttempt) -> Reply<Option<AttemptDetails>> {
+        let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let details = AttemptDetails {
+            place: None,
+            spec: Ok(Box::new(self.spec.clone())),
+            entered_at: self.now,
+            bundle: None,
+            is_forced: false,
+            lineage: Lineage {
+                depth: None,
+                retries: 0,
+                continues_since: None,
+                is_running: false,
+            },
+            force: false,
+            from: None,
+            code: BTreeMap::new(),
+            date_of_children: None,
+            follows_pause: false,
+            backlog: None,
+            kill: ended.as_ref().is_none_or(oneshot::Sender::is_closed),
+        };
+        Box::pin(async { Ok(Some(details)) })
+    }
+}

@@ -1,0 +1,135 @@
+//! The [dry runs](preview) of a retry and of a continued run.
+
+use std::collections::BTreeMap;
+
+use meson_core::ids::RunId;
+use meson_core::run::judge::{Sights, Site};
+use meson_core::run::outdated::Retry;
+use meson_core::run::preview::{self, Verdicts};
+use meson_core::run::{Input, Questions};
+use meson_core::version::ClusterVersion;
+use meson_protocol::api::{RetryRun, SubmitRun};
+
+use super::Engine;
+use super::runs::Submitter;
+use crate::actors::calls::look::LookOutside;
+use crate::admission::NewRun;
+use crate::catalog::present;
+use crate::foundation::boxed;
+use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
+use crate::runs::earlier::OpenEarlier;
+
+const ACTION: &str = "list the verdicts";
+
+fn refusal(reason: impl Into<String>, remedy: &str) -> EngineError {
+    EngineError::BadInput {
+        action: ACTION,
+        reason: reason.into(),
+        remedy: remedy.to_owned(),
+    }
+}
+
+/// It fails while the runtime is stopping.
+async fn computed(
+    work: impl FnOnce() -> Verdicts + Send + 'static,
+) -> Result<Verdicts, EngineError> {
+    let verdicts = meson_consensus::blocking(work).await;
+    verdicts.map_err(|error| EngineError::Unavailable {
+        action: ACTION,
+        reason: error.to_string(),
+    })
+}
+
+impl Engine {
+    /// Returns what a retry would keep and repeat.
+    ///
+    /// # Errors
+    /// See [`retry`](Self::retry). It also needs cluster version 6.
+    #[boxed]
+    pub async fn verdicts_of_retry(
+        &self,
+        run: &RunId,
+        retry: &RetryRun,
+    ) -> Result<Verdicts, EngineError> {
+        self.node.require(ClusterVersion::OUTSIDE_READS).await?;
+        if retry.condition.is_some() {
+            let reason = "a retry with `where` judges no results";
+            return Err(refusal(reason, "remove `where`"));
+        }
+        let input = self.retry_input(run, retry.from.as_deref(), &retry.reuse);
+        let Some(Input::Retry { from, reuse, .. }) = input.await? else {
+            let reason = format!("run {run} is stuck, so a retry repeats nothing");
+            return Err(refusal(reason, "retry it without a dry run"));
+        };
+        let open = OpenEarlier {
+            run: run.clone(),
+            owner: self.summary(run).await?.owner,
+            residency: self.definition(run).await?.residency.clone(),
+        };
+        let ended = open.load(&self.node).await?.into_iter().next();
+        let ended = ended.ok_or_else(|| EngineError::RunNotFound {
+            run: run.to_string(),
+        })?;
+        let mut questions = Questions::default();
+        questions.add_run(ended.plan(), ended.records());
+        let mut present = present::of_shells(&self.node, run, questions.shells.clone(), None).await;
+        present.sights = self.look(run.clone(), questions).await?;
+        computed(move || {
+            let retry = Retry {
+                plan: ended.plan(),
+                records: ended.records(),
+                from,
+                reuse: &reuse,
+            };
+            preview::of_retry(&retry, &present)
+        })
+        .await
+    }
+
+    /// Returns what a new run would take over from `run`. Nothing is stored.
+    ///
+    /// # Errors
+    /// See [`submit`](Self::submit). It also needs cluster version 6.
+    #[boxed]
+    pub async fn verdicts_of_new_run(
+        &self,
+        run: &RunId,
+        request: SubmitRun,
+        submitter: Submitter,
+    ) -> Result<Verdicts, EngineError> {
+        self.node.require(ClusterVersion::OUTSIDE_READS).await?;
+        if request.from.as_ref() != Some(run) {
+            let reason = format!("the new run does not continue run {run}");
+            return Err(refusal(reason, "name that run in `from`"));
+        }
+        let submission = self.submission(request, submitter).await?;
+        let mut new = NewRun::check(&self.node, submission).await?;
+        new.find_references(&self.node).await?;
+        let NewRun {
+            mut header, plan, ..
+        } = new;
+        header.breakpoints.clear();
+        let open = OpenEarlier {
+            run: run.clone(),
+            owner: header.owner.clone(),
+            residency: plan.definition().residency.clone(),
+        };
+        let (mut all, bundle) = (open.load(&self.node).await?, header.bundle.as_deref());
+        let mut questions = present::questions(&all);
+        let shells = std::mem::take(&mut questions.shells);
+        let sights = self.look(run.clone(), questions).await?;
+        present::add_to(&self.node, &mut all, &header.id, bundle, shells, sights).await?;
+        computed(move || preview::of_new_run(&plan, header, all)).await
+    }
+
+    #[boxed]
+    async fn look(
+        &self,
+        run: RunId,
+        questions: Questions,
+    ) -> Result<BTreeMap<Site, Sights>, EngineError> {
+        let (key, paths) = (ShardKey::run(&run), questions.paths);
+        self.node.ask(&key, LookOutside { run, paths }).await
+    }
+}
