@@ -112,13 +112,13 @@ class Referee:
         if not source.allows_warning or (source.kind.variable and self.case.before.values[source] is not None):
             return False
         kept = _names(self.case.readers(source)) & _names(self.case.finished) - self.repeated
-        doubts = filter(None, (re.match(r"step (.+?) is reused, but ", it) for it in self.continued.warnings))
+        doubts = filter(None, (re.match(r"steps? (.+?) (?:is|are) reused, but ", it) for it in self.continued.warnings))
         return any(_mentions(doubt[1], name) for doubt in doubts for name in kept)
 
     def _reasons(self, name: str) -> list[str]:
         """Returns the messages that name a step, except those about its reuse."""
         messages = [*self.continued.decisions, *self.continued.warnings]
-        return [it for it in messages if _mentions(it, name) and not re.search(": reused from | is reused, but ", it)]
+        return [it for it in messages if _mentions(it, name) and not re.search(": reused from | reused, but ", it)]
 
     def _unaffected(self) -> list[Step]:
         """Returns the steps whose repeat is needless: no change can reach them or an earlier step."""

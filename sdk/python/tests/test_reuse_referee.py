@@ -44,6 +44,7 @@ QUICK_SEEDS = [
     5450,  # an argument names the file that a child process reads
     5668,  # the user creates a missing table
     8661,  # two steps insert into SQLite, and the third fails
+    8193,  # the other client pickles a function of the workflow's file
     27403,  # the client changes, and an import sets a variable
 ]
 APART_SEEDS = [

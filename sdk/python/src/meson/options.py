@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         preemptible: bool
         priority: int
         cleanup: bool
+        undoes: bool
         read_only_inputs: bool
         one_log: bool
         warm: bool
@@ -327,6 +328,7 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "preemptible": _single("preemptible", _truth),
     "priority": _single("priority", _priority),
     "cleanup": _single("cleanup", _truth),
+    "undoes": _single("undoes", _truth),
     "read_only_inputs": _single("read_only_inputs", _truth),
     "one_log": _single("one_log", _truth),
     "warm": _single("warm", _truth),
@@ -403,6 +405,10 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
     if options.get("same_packages") and (options.get("requirements") or options.get("lock")):
         raise MesonError("a step takes either `same_packages` or a file with packages, not both; remove one of them")
     fields = _fields("argument of step()", _STEP, options)
+    # Only the function of a dynamic workflow needs it.
+    fields.pop("undoes", None)
+    if options.get("undoes") is False and fields.get("cleanup"):
+        raise MesonError("a step with `cleanup=True` undoes the steps whose results it gets; remove `undoes` or `cleanup`")
     if "image" in fields:
         if "packages" in fields:
             raise MesonError(

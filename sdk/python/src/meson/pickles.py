@@ -35,6 +35,8 @@ INLINE_BYTES = 2 << 10
 _PROTOCOL = 5
 # The code of the version that is being read.
 _code: ContextVar[Code | None] = ContextVar("code", default=None)
+# The modules that submit a workflow. `mesonctl` adds the file that it imports, so that both clients write equal pickles.
+scripts = {"__main__"}
 
 
 def main_name() -> str:
@@ -134,7 +136,7 @@ class Pickler(pickle.Pickler):
                 return find_in_version, brought
             name = name_of(value)
             self.code.add(name)
-            if ("@" in name[0] or (value.__module__ == "__main__" and self.renames_main)) and is_global(value):
+            if ("@" in name[0] or (value.__module__ in scripts and self.renames_main)) and is_global(value):
                 return find, name
         if str(type(value).__module__).partition(".")[0] == "pandas":
             return portable.reduce(value)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from contextlib import suppress
 
 from . import MesonError
 from ._client import reasons, takeover
@@ -14,7 +15,7 @@ from .results import StepResult
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from pathlib import Path
     from typing import Any
 
@@ -153,14 +154,19 @@ class Run:
             raise KeyError(f"{step}; the steps are {', '.join(steps)}")
         return read(self._client, self.id, steps if step is None else [step])
 
-    def retry(self, step: str | None = None, *, where: str | None = None) -> Run:
+    def retry(self, step: str | None = None, *, where: str | None = None, reuse: Sequence[str] = ()) -> Run:
         """Repeats the steps that have not succeeded, with the same code. Returns the run.
 
         Args:
             step: Start afresh from this step, even if it has succeeded.
             where: Repeat only the iterations for which this expression is true.
+            reuse: Keep the results of these steps in spite of changes.
         """
-        self._client.post(path("runs", self._certain_id(), "retry"), {"from": step, "where": where})
+        kept = {"reuse": [reuse] if isinstance(reuse, str) else list(reuse)} if reuse else {}
+        self._client.post(path("runs", self._certain_id(), "retry"), {"from": step, "where": where, **kept})
+        # The retry has started, so this call must not fail.
+        with suppress(MesonError):
+            takeover.show(self._view())
         return self
 
     def promote(

@@ -119,12 +119,15 @@ def _language_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
 
 
 def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:
+    from ._client.shell import variables
     from ._graph.checks.clocks import deploying
     from ._graph.compiler import compile
+    from .pickles import scripts
     from .workflows import Workflow
 
     file, wanted = request["file"], request["workflow"]
     module = _import(file)
+    scripts.add(module.__name__)
     found = {name: value for name, value in vars(module).items() if isinstance(value, Workflow)}
     own = {name: value for name, value in found.items() if value.__module__ == module.__name__} or found
     chosen = [it for name, it in found.items() if wanted in (name, it.name)][:1] if wanted else list({*own.values()})
@@ -134,7 +137,8 @@ def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], 
         raise MesonError(f"{file} {problem}; write {names or f'@workflow above a function, or {_as_script(file)}'}")
     with deploying():
         compiled = compile(chosen[0], {}, None if request.get("params") is None else dict(request["params"]))
-    return _answer(compiled, folder), compiled.bundle
+    # `submit()` sends the variables of this moment too, so both clients find the same cached results.
+    return {**_answer(compiled, folder), "variables": variables()}, compiled.bundle
 
 
 def _command(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:

@@ -14,11 +14,14 @@ pub(crate) mod start_order;
 pub(crate) mod status;
 pub(crate) mod takeover;
 pub(crate) mod training;
+pub(crate) mod verdicts;
 pub(crate) mod waiting;
 pub(crate) mod watch;
 
 use futures::StreamExt;
-use meson_protocol::api::{CancelRun, EventView, Page, RetryRun, RunRetried, RunSummary};
+use meson_protocol::api::{
+    AskVerdicts, CancelRun, EventView, Page, RetryRun, RunRetried, RunSummary,
+};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -98,6 +101,17 @@ pub(crate) struct RetryArgs {
         requires = "run"
     )]
     from: Option<String>,
+    /// Keep the result of this step in spite of changes. Can be repeated.
+    #[arg(
+        long,
+        value_name = "STEP",
+        requires = "run",
+        conflicts_with = "condition"
+    )]
+    reuse: Vec<String>,
+    /// List what the retry would reuse and repeat, with the reasons, and do not start it.
+    #[arg(long, requires = "run", conflicts_with_all = ["condition", "wait"])]
+    dry_run: bool,
     /// With a run id: repeat only the iterations of a loop for which this expression is true, like `lr >
     /// 0.1`. Without: retry all runs for which it is true, like `workflow == 'train'`.
     #[arg(long = "where", value_name = "EXPRESSION")]
@@ -115,8 +129,23 @@ pub(crate) async fn retry(client: &Client, args: RetryArgs, json: bool) -> Resul
     let Some(run) = args.run else {
         return change_all(client, Action::Retry, condition, args.yes, json).await;
     };
+    let retry = RetryRun {
+        from,
+        condition,
+        reuse: args.reuse,
+    };
+    if args.dry_run {
+        let ask = AskVerdicts {
+            retry,
+            new_run: None,
+        };
+        return verdicts::print(client, &run, &ask, json).await;
+    }
+    if !retry.reuse.is_empty() {
+        verdicts::require(client, "--reuse").await?;
+    }
     let path = format!("{}/retry", run_path(&run)?);
-    let answer: RunRetried = client.post(&path, &RetryRun { from, condition }).await?;
+    let answer: RunRetried = client.post(&path, &retry).await?;
     if !json {
         takeover::note_retry(client, &run).await;
     }

@@ -39,6 +39,9 @@ pub(crate) struct FromArgs {
     /// With --from: take the result or the checkpoint of this step in spite of changes. Can be repeated.
     #[arg(long, value_name = "STEP", requires = "from")]
     reuse: Vec<String>,
+    /// With --from: list what the run would reuse and repeat, with the reasons, and do not start it.
+    #[arg(long, requires = "from")]
+    pub(crate) dry_run: bool,
 }
 
 impl FromArgs {

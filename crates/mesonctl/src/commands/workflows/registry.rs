@@ -142,7 +142,8 @@ pub(crate) async fn register(
 ) -> Result<(), Failure> {
     warn(&compiled.warnings);
     let path = workflow_path(&compiled.definition.name)?;
-    Shell::of(client).await?.give_to_all(&compiled.definition)?;
+    let shell = Shell::of(client, compiled.variables.clone()).await?;
+    shell.give_to_all(&compiled.definition)?;
     let mut place = place_of(&compiled.definition);
     place.push(("workflow", compiled.definition.name.clone()));
     let bundle = compiled.upload(client, &place).await?.bundle;

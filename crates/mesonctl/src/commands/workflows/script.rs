@@ -112,6 +112,9 @@ pub(crate) async fn run(
     let arguments = Arguments::read(&[], &[], &compiled.params).await?;
     let mut printed = Printed::default();
     let accepted = workflow::send(client, compiled, arguments, &options, &mut printed).await?;
+    let Some(accepted) = accepted else {
+        return Ok(());
+    };
     if args.detach || options.json {
         options.wait = !args.detach;
         return workflow::report(client, &accepted, &options).await;

@@ -10,14 +10,25 @@ use meson_protocol::shell::{self, Receiver};
 use crate::api::client::Client;
 use crate::failure::Failure;
 
-/// `None`: the coordinator is not `mesond dev`.
-pub(crate) struct Shell(Option<PathBuf>);
+pub(crate) struct Shell {
+    /// `None`: the coordinator is not `mesond dev`.
+    folder: Option<PathBuf>,
+    variables: BTreeMap<String, String>,
+}
 
 impl Shell {
-    /// Also finds the coordinator that answers, which then gets all uploads.
-    pub(crate) async fn of(client: &Client) -> Result<Self, Failure> {
+    /// Also finds the coordinator that answers, which then gets all uploads. `imported` replaces the variables of this process.
+    pub(crate) async fn of(
+        client: &Client,
+        imported: Option<BTreeMap<String, String>>,
+    ) -> Result<Self, Failure> {
         let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-        Ok(Self(cluster.shells.map(PathBuf::from)))
+        let own = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let mut variables = imported.unwrap_or_else(|| own.collect());
+        variables.retain(|name, _| shell::is_passed(name));
+        let folder = cluster.shells.map(PathBuf::from);
+        Ok(Self { folder, variables })
     }
 
     /// Gives the variables to all runs of a workflow, and of the workflows in it, that have none of their own.
@@ -31,13 +42,10 @@ impl Shell {
     }
 
     pub(crate) fn give(&self, receiver: Receiver<'_>) -> Result<(), Failure> {
-        let Some(folder) = &self.0 else {
+        let Some(folder) = &self.folder else {
             return Ok(());
         };
-        let texts = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        let variables: BTreeMap<_, _> = texts.filter(|(name, _)| shell::is_passed(name)).collect();
-        shell::write(folder, receiver, &variables).map_err(|error| {
+        shell::write(folder, receiver, &self.variables).map_err(|error| {
             let folder = folder.display();
             Failure::input(format!(
                 "cannot write the variables for the steps to {folder}: {error}"

@@ -74,6 +74,9 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     compiled.definition = alone::alone(&compiled.definition, &step, &values).map_err(refuse)?;
     let (options, mut printed) = (SubmitOptions::default(), Printed::default());
     let accepted = workflow::send(client, compiled, arguments, &options, &mut printed).await?;
+    let Some(accepted) = accepted else {
+        return Ok(());
+    };
     let id = accepted.id.as_str();
     let patient = client.waiting_for(id);
     let detail = if json {

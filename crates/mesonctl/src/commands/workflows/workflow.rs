@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use meson_core::definition::Replication;
 use meson_core::run::MAX_TAGS;
 use meson_dsl::{DrawOptions, RENAMED_ARGUMENT, Warning};
-use meson_protocol::api::{RunAccepted, StartRun, SubmitRun};
+use meson_protocol::api::{AskVerdicts, RunAccepted, StartRun, SubmitRun};
 use meson_protocol::shell::Receiver;
 use serde_json::json;
 
@@ -16,7 +16,7 @@ use crate::api::paths::workflow_path;
 use crate::api::transfers::place_of;
 use crate::commands::runs::gates::parameter;
 use crate::commands::runs::takeover::{self, FromArgs, Printed};
-use crate::commands::runs::watch;
+use crate::commands::runs::{verdicts, watch};
 use crate::commands::workflows::compile::arguments::{Arguments, Params};
 use crate::commands::workflows::compile::{Workflow, compile, python_file, warn};
 use crate::commands::workflows::registry;
@@ -183,7 +183,7 @@ pub(crate) async fn start(
         key: Some(key.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()))),
         pause_before: options.pause_before.clone(),
     };
-    let shell = Shell::of(client).await?;
+    let shell = Shell::of(client, None).await?;
     shell.give(Receiver::Workflow(name))?;
     let accepted: RunAccepted = client.post(&path, &request).await?;
     shell.give(Receiver::Run(&accepted.id))?;
@@ -198,25 +198,23 @@ async fn submit(
 ) -> Result<(), Failure> {
     let (compiled, arguments) = prepare(client, file, params).await?;
     warn(&compiled.warnings);
-    let accepted = send(
-        client,
-        compiled,
-        arguments,
-        &options,
-        &mut Printed::default(),
-    )
-    .await?;
-    report(client, &accepted, &options).await
+    let printed = &mut Printed::default();
+    match send(client, compiled, arguments, &options, printed).await? {
+        Some(accepted) => report(client, &accepted, &options).await,
+        None => Ok(()),
+    }
 }
 
-/// Starts a run of a compiled workflow.
+/// Starts a run of a compiled workflow. A dry run only prints its verdicts, and returns `None`.
 pub(crate) async fn send(
     client: &Client,
     compiled: Workflow,
     arguments: Arguments,
     options: &SubmitOptions,
     printed: &mut Printed,
-) -> Result<RunAccepted, Failure> {
+) -> Result<Option<RunAccepted>, Failure> {
+    let (is_dry, key) = (options.from.dry_run, options.key.clone());
+    let key = key.filter(|_| !is_dry);
     // The client gets the run id first, so that it can repeat the submission without starting a second run.
     let definition = &compiled.definition;
     let replication = match definition.replication {
@@ -228,15 +226,17 @@ pub(crate) async fn send(
         ("region", definition.region.clone()),
         ("replication", replication.to_owned()),
     ];
-    let id = match options.key {
+    let id = match key {
         Some(_) => None,
         None => {
             let RunAccepted { id } = client.get("/v1/run-id", &query).await?;
             Some(id)
         }
     };
-    let shell = Shell::of(client).await?;
-    shell.give_to_all(definition)?;
+    let shell = Shell::of(client, compiled.variables.clone()).await?;
+    if !is_dry {
+        shell.give_to_all(definition)?;
+    }
     if let Some(id) = &id {
         shell.give(Receiver::Run(id))?;
     }
@@ -249,7 +249,7 @@ pub(crate) async fn send(
         bundle: uploaded.bundle,
         force: options.force,
         tags,
-        key: options.key.clone(),
+        key,
         pause_before: options.pause_before.clone(),
         ..SubmitRun::new(
             crate::commands::workflows::compile::readable(client, compiled.definition).await?,
@@ -259,6 +259,14 @@ pub(crate) async fn send(
         .from
         .add_to(client, &mut request, uploaded.code)
         .await?;
+    if let Some(from) = request.from.clone().filter(|_| is_dry) {
+        let ask = AskVerdicts {
+            new_run: Some(request),
+            ..AskVerdicts::default()
+        };
+        verdicts::print(client, from.as_str(), &ask, options.json).await?;
+        return Ok(None);
+    }
     let accepted: RunAccepted = client.post("/v1/runs", &request).await?;
     if request.id.is_none() {
         shell.give(Receiver::Run(&accepted.id))?;
@@ -266,7 +274,7 @@ pub(crate) async fn send(
     if request.from.is_some() && !options.json {
         takeover::print_start(client, accepted.id.as_str(), &request, printed).await;
     }
-    Ok(accepted)
+    Ok(Some(accepted))
 }
 
 /// Prints the id of a new run. With `--wait`, follows the run.

@@ -31,10 +31,15 @@ class Shell:
         # The coordinator refuses such a name later, with a better message.
         if self._folder is None or os.path.dirname(name) not in ("", "runs"):
             return
-        variables = {name: value for name, value in os.environ.items() if not name.startswith("MESON_")}
-        variables["PATH"] = os.pathsep.join([*_interpreter(self._folder), os.environ.get("PATH", os.defpath)])
-        texts = {name: value for name, value in variables.items() if (name + value).isprintable() or _is_text(value)}
+        path = os.pathsep.join([*_interpreter(self._folder), os.environ.get("PATH", os.defpath)])
+        texts = {**variables(), **({"PATH": path} if _is_text(path) else {})}
         _replace(os.path.join(self._folder, name), json.dumps(texts), 0o600)
+
+
+def variables() -> dict[str, str]:
+    """Returns the variables of this process that steps can get. Imports may have set some."""
+    own = {name: value for name, value in os.environ.items() if not name.startswith("MESON_")}
+    return {name: value for name, value in own.items() if (name + value).isprintable() or _is_text(name + value)}
 
 
 def _is_text(value: str) -> bool:

@@ -77,6 +77,10 @@ class Fragment:
                 self._separate(part)
         return returned
 
+    @property
+    def undoes_nothing(self) -> bool:
+        return all(getattr(it.step, "_given", {}).get("undoes") is False for it in self.calls)
+
     def _note_later_uses(self, call: Call, position: Position) -> None:
         def real(value: object) -> object:
             is_future = isinstance(value, Placeholder) and source_of(value) is ARGUMENTS

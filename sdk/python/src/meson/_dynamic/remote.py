@@ -238,6 +238,8 @@ class Remote(Caller):
                 "fingerprint": fingerprint,
                 "id": journal.id_for(journal.callees[call.key], fingerprint),
             }
+            if call.fragment.site.may_release and call.fragment.undoes_nothing:
+                recorded["releases"] = [recorded["id"]]
             arguments = {name: self.transfers.store(name, value) for name, value in arguments.items()}
             arguments.update({USED_AGAIN: call.fragment.used_again} if call.fragment.used_again else {})
             self._exchange.starts.append({"call": recorded, "arguments": arguments})

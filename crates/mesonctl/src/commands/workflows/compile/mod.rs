@@ -39,6 +39,8 @@ pub(crate) struct Workflow {
     pub(crate) frozen: Option<String>,
     /// See [`Answer::tags`].
     pub(crate) tags: BTreeMap<String, String>,
+    /// See [`Answer::variables`].
+    pub(crate) variables: Option<BTreeMap<String, String>>,
     source: Source,
 }
 
@@ -116,6 +118,7 @@ pub(crate) async fn compile(
         params: BTreeMap::new(),
         frozen: None,
         tags: BTreeMap::new(),
+        variables: None,
         source: Source::Folder(folder.to_owned()),
     })
 }
@@ -145,6 +148,7 @@ pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
         params: answer.params,
         frozen: answer.frozen,
         tags: answer.tags,
+        variables: answer.variables,
         source: Source::Packed {
             bundle: answer.bundle,
             uploads: answer.uploads,

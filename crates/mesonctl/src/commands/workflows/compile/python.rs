@@ -60,6 +60,9 @@ pub(crate) struct Answer {
     /// Tags for the run, such as its git commit.
     #[serde(default)]
     pub(crate) tags: BTreeMap<String, String>,
+    /// The environment after the import of a workflow in Python.
+    #[serde(default)]
+    pub(crate) variables: Option<BTreeMap<String, String>>,
 }
 
 /// Provides the package. The program calls this at its start.

@@ -1,0 +1,55 @@
+//! `--dry-run` of `mesonctl retry` and of `mesonctl run --from`.
+
+use meson_core::run::preview::{Fate, StepVerdict, Verdicts};
+use meson_core::version::ClusterVersion;
+use meson_protocol::api::{AskVerdicts, ClusterView};
+
+use crate::api::client::Client;
+use crate::api::paths::run_path;
+use crate::failure::Failure;
+use crate::output::show;
+
+/// Fails with a remedy for a cluster that does not know an option.
+pub(crate) async fn require(client: &Client, option: &str) -> Result<(), Failure> {
+    let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+    match cluster.version >= Some(ClusterVersion::OUTSIDE_READS.0) {
+        true => Ok(()),
+        false => Err(Failure::input(format!(
+            "cannot use {option}: the cluster needs version 6 for it; ask its operator to run `mesonctl cluster upgrade`"
+        ))),
+    }
+}
+
+pub(crate) async fn print(
+    client: &Client,
+    run: &str,
+    ask: &AskVerdicts,
+    json: bool,
+) -> Result<(), Failure> {
+    require(client, "--dry-run").await?;
+    let path = format!("{}/verdicts", run_path(run)?);
+    let verdicts: Verdicts = client.post(&path, ask).await?;
+    show::print(json, &verdicts, |all| {
+        let warnings = all.warnings.iter().map(|it| format!("warning: {it}"));
+        let lines = all.steps.iter().map(line).chain(warnings);
+        Vec::from_iter(lines).join("\n")
+    })?;
+    verdicts
+        .refusal
+        .map_or(Ok(()), |it| Err(Failure::input(it)))
+}
+
+fn line(verdict: &StepVerdict) -> String {
+    let fate = match verdict.fate {
+        Fate::Reused => "reused",
+        Fate::Resumed => "continues from its checkpoint",
+        Fate::Runs => "runs",
+        Fate::Unknown => "not known yet",
+    };
+    let count = match verdict.count {
+        1 => String::new(),
+        count => format!(" ({count} times)"),
+    };
+    let joint = if verdict.reason.is_empty() { "" } else { ": " };
+    format!("{}{count}: {fate}{joint}{}", verdict.step, verdict.reason)
+}
