@@ -3,9 +3,10 @@
 import os
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
-from meson import step, workflow
+from meson import Run, step, workflow
 
 
 @step(cache=True)
@@ -33,7 +34,7 @@ def main(folder: str) -> None:
     for number in numbers:
         Path(folder, str(number)).write_text(str(number))
     cached_map.submit(folder=folder, numbers=numbers).wait(show=False)
-    starts = {
+    starts: dict[str, Callable[[], Run]] = {
         "cached map of 1,000 steps": lambda: cached_map.submit(folder=folder, numbers=numbers),
         "run with one task": one_task.submit,
     }

@@ -659,7 +659,7 @@ wait
 }
 
 #[test]
-fn changed_file_repeats_its_reader_and_only_outside_reads_cost_a_job() {
+fn only_outside_reads_cost_a_job_and_repeat_their_readers() {
     let Some((slurm, dev)) = start(&ONE) else {
         return;
     };

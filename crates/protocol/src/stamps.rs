@@ -223,8 +223,8 @@ mod tests {
     fn path_that_hangs_leaves_only_itself_unchecked() {
         let entries = ["/", "/hangs", "/"].map(str::to_owned).to_vec();
         let read = |entry: &str| {
-            while entry == "/hangs" {
-                std::thread::park();
+            if entry == "/hangs" {
+                std::sync::Barrier::new(2).wait();
             }
             of(entry)
         };

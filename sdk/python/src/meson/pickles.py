@@ -35,7 +35,7 @@ INLINE_BYTES = 2 << 10
 _PROTOCOL = 5
 # The code of the version that is being read.
 _code: ContextVar[Code | None] = ContextVar("code", default=None)
-# The modules that submit a workflow. `mesonctl` adds the file that it imports, so that both clients write equal pickles.
+# The modules that submit a workflow. `mesonctl` adds the imported file, so that both clients write equal pickles.
 scripts = {"__main__"}
 
 
