@@ -49,6 +49,27 @@ workflow(name = "flow", flow = numbers >> for_each({"n": numbers.items}, square)
 "#;
 
 #[test]
+fn pod_checks_more_files_than_its_message_can_hold() {
+    let Some((cluster, dev)) = start() else {
+        return;
+    };
+    let names = Vec::from_iter((1..60).map(|it| format!("{}/bin/sh", "/.".repeat(it))));
+    let step = format!(
+        "command(name = 'sum', run = 'cksum {}', cache = True)",
+        names.join(" ")
+    );
+    let file = dev.file("reads", &format!("workflow(name = 'reads', flow = {step})"));
+    let [_, run] = [(); 2].map(|()| dev.succeeds(&dev.submit(&file, &[])));
+    assert_eq!(
+        find_step(&run, "sum").unwrap()["state"],
+        "memoized",
+        "{run:#}"
+    );
+    assert!(!run["warnings"].to_string().contains("bin/sh"), "{run:#}");
+    leaves_nothing(&cluster);
+}
+
+#[test]
 fn pipeline_runs_in_pods_and_leaves_none() {
     let Some((cluster, dev)) = start() else {
         return;

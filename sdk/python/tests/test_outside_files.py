@@ -85,6 +85,24 @@ def test_own_inserts_are_no_change_and_foreign_ones_a_warning(user):
     assert "load" in warning and f"{user.outside}/sales.db" in warning
 
 
+def test_insert_of_a_called_workflow_is_no_certain_change(user):
+    steps = DATABASE + """
+@step
+def count():
+    return len(query("select * from sales"))
+
+@workflow
+def inner():
+    load(1)
+"""
+    user.write(steps, ["count()", "inner()", "return report()"])
+    query(user, "create table sales (amount)")
+    run = user.run()
+    (user.outside / "online").touch()
+    assert run.retry().result == 1
+    assert "sales.db has changed, probably by a step of its run" in status(user, run)["warnings"][0]
+
+
 def test_dry_runs_name_the_file_and_the_user_can_keep_the_result(user):
     run = failed_report(user)
     (user.outside / "rate").write_text("1")

@@ -197,7 +197,7 @@ pub enum Input {
     },
 }
 
-/// What the [judge](super::outdated) says about the results before a retry. Needs cluster version 5.
+/// The [verdicts](super::outdated) on the results before a retry. Needs cluster version 5.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Judged {
     /// The steps that run again with all later ones, although they have succeeded. With the reasons.

@@ -65,7 +65,7 @@ pub enum Entry {
     /// A user has retried the run. The function makes all its calls again.
     Retried {
         from: Option<String>,
-        /// The steps whose calls no cleanup has undone, as the user says.
+        /// The steps whose calls keep their results in spite of cleanups.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         reuse: Vec<String>,
     },

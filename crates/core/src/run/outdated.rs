@@ -9,7 +9,7 @@ use super::key::RecordKey;
 use super::plan::Plan;
 use super::record::{Record, StepRecord};
 use super::records::MemoryRecords;
-use super::state::{State, all_reads, header, reads_of, status};
+use super::state::{State, header, reads_of};
 use super::takeover::{Calls, precedes, released, takes_over};
 use crate::ids::{Instance, NodeId};
 
@@ -26,8 +26,7 @@ impl Retry<'_> {
     /// Judges the results of the run.
     #[must_use]
     pub fn judge(&self, present: &Present) -> Judged {
-        let ended_at = status(self.records).and_then(|it| it.finished_at);
-        let own = OwnChanges::of(all_reads(self.records), ended_at, true);
+        let own = OwnChanges::of_run(self.plan, self.records, true);
         let present = &Present {
             files: Some(Arc::default()),
             own: Some(Arc::new(own)),

@@ -11,7 +11,7 @@ use super::record::{
     EdgeCount, GroupProgress, GroupRecord, GroupState, PartialRetry, Record, Reset, RunHeader,
     RunState, RunStatus, StepRecord, StepSummary,
 };
-use super::records::{MemoryRecords, Records};
+use super::records::Records;
 use super::selection::Selection;
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::sizing::Samples;
@@ -103,14 +103,6 @@ pub(super) fn stored_reads(records: &dyn Records, instance: &Instance) -> Option
         Record::Reads(reads) => Some(*reads),
         _ => None,
     }
-}
-
-/// Returns all records of attempts in a run.
-pub(super) fn all_reads(records: &MemoryRecords) -> impl Iterator<Item = &Reads> {
-    records.iter().filter_map(|(_, record)| match record {
-        Record::Reads(reads) => Some(&**reads),
-        _ => None,
-    })
 }
 
 /// Returns what the last attempt of an instance has read. `None`: it was not observed.

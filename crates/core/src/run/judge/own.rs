@@ -3,8 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::site::Stamp;
+use crate::definition::StepKind;
+use crate::run::key::RecordKey;
 use crate::run::name_key::{NameKey, is_hidden};
+use crate::run::plan::Plan;
 use crate::run::reads::{Extent, Reads};
+use crate::run::record::Record;
+use crate::run::records::MemoryRecords;
+use crate::run::state::{reads_of, status};
 use crate::units::Timestamp;
 
 /// Who has made the last change of a path.
@@ -31,7 +37,27 @@ pub struct OwnChanges {
 
 impl OwnChanges {
     /// Only `for_retry`, a file that is gone may be the work of a program: new code may need that file again.
-    pub(crate) fn of<'r>(
+    pub(crate) fn of_run(plan: &Plan, records: &MemoryRecords, for_retry: bool) -> Self {
+        let all = records.iter().filter_map(|(_, record)| match record {
+            Record::Reads(reads) => Some(&**reads),
+            _ => None,
+        });
+        let ended_at = status(records).and_then(|it| it.finished_at);
+        let mut own = Self::of(all, ended_at, for_retry);
+        // A lost or cancelled attempt has no record, and those of a called workflow are in its own run.
+        own.has_unseen = own.has_unseen
+            || records.iter().any(|entry| match entry {
+                (RecordKey::Instance(at), Record::Step(record)) if record.started_at.is_some() => {
+                    let kind = plan.step(at.node).map(|it| &it.kind);
+                    kind.is_some_and(|it| it.has_task() || matches!(it, StepKind::Workflow { .. }))
+                        && reads_of(records, at).is_none()
+                }
+                _ => false,
+            });
+        own
+    }
+
+    pub(super) fn of<'r>(
         records: impl IntoIterator<Item = &'r Reads>,
         ended_at: Option<Timestamp>,
         for_retry: bool,

@@ -22,7 +22,7 @@ use crate::run::record::{Record, RunHeader, StepRecord, StepState};
 use crate::run::records::{MemoryRecords, Records};
 use crate::run::result::Reuse;
 use crate::run::scope::Scope;
-use crate::run::state::{State, all_reads, header, reads_of, status};
+use crate::run::state::{State, header, reads_of};
 
 /// See `_parts` in `_shipping/code.py`.
 const ALL_CODE: &str = "code";
@@ -109,8 +109,7 @@ impl Earlier {
 
     /// Must be called before the first comparison.
     pub fn set_present(&mut self, present: Present) {
-        let ended_at = status(&self.records).and_then(|it| it.finished_at);
-        let own = OwnChanges::of(all_reads(&self.records), ended_at, false);
+        let own = OwnChanges::of_run(&self.plan, &self.records, false);
         self.present = Present {
             own: Some(Arc::new(own)),
             ..present
