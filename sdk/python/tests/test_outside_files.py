@@ -161,6 +161,33 @@ def test_argument_counts_as_read_and_other_files_get_one_line(user):
     assert user.run().result[0] == "2"
 
 
+def test_lost_files_are_named_in_the_output_of_both_commands(user):
+    steps = """
+    @step
+    def create():
+        (OUT / "data.csv").write_text("1")
+
+    @step
+    def append():
+        with open(OUT / "rows.log", "a") as file:
+            file.write("row")
+
+    @step(retries=0)
+    def train():
+        os.system("true")
+        assert (OUT / "online").exists()
+    """
+    user.write(steps, ["append()", "create()", "train()"])
+    run = user.run()
+    for name in "data.csv", "rows.log":
+        (user.outside / name).unlink()
+    for command in ["run", "flow.py", "--from", run.id, "--dry-run"], ["retry", run.id]:
+        done = user.project.start("mesonctl", *command)
+        lines = (done.stdout + done.stderr).splitlines()
+        for step, name in ("create", "data.csv"), ("append", "rows.log"):
+            assert any(step in it and name in it and "is gone" in it for it in lines), lines
+
+
 def test_cleanup_is_named_and_a_step_can_undo_nothing(user):
     steps = """
     @step

@@ -64,9 +64,9 @@ impl Retry<'_> {
             let Some(mut reads) = reads else { continue };
             let site = &Site::of(self.plan, step, &owner);
             if step.cache.is_some() {
-                reads.written.clear();
+                reads = reads.without_effects();
             } else if !awaits_cleanup(&state, at) {
-                reads.written.retain(|it| present.is_foreign(site, it));
+                present.excuse_removals(site, &mut reads);
             }
             let subject = Subject {
                 work: Work::Result,

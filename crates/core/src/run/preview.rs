@@ -188,7 +188,7 @@ pub fn of_new_run(plan: &Plan, header: RunHeader, mut earlier: Vec<Earlier>) -> 
         match later.iter().find(|it| it.step == step.name) {
             Some(it) => counts.add(&step.name, it.fate, it.reason.clone()),
             None if takes_over(step) => counts.add(&step.name, Fate::Unknown, NOT_YET),
-            None => counts.add(&step.name, Fate::Runs, "such a step is never reused"),
+            None => counts.add(&step.name, Fate::Runs, "each run repeats this kind of step"),
         }
     }
     let mut steps = counts.in_order_of(plan);
@@ -202,6 +202,8 @@ pub fn of_new_run(plan: &Plan, header: RunHeader, mut earlier: Vec<Earlier>) -> 
     }
 }
 
+const OF_CALL: &str =
+    "its outside files, packages and variables allow a reuse; the function decides its arguments";
 const NOT_YET: &str = "it waits for a step that has to run first";
 
 /// Returns the input with which the actor of a run would answer an effect that needs no agent.
@@ -238,6 +240,7 @@ fn later_verdicts(earlier: &Earlier, new: &RunHeader) -> Vec<StepVerdict> {
                 counts.add(&step.name, Fate::Runs, ASKED);
             }
             Some(why) => counts.add(&step.name, Fate::Runs, why.clone()),
+            None if plan.function().is_some() => counts.add(&step.name, Fate::Unknown, OF_CALL),
             None => counts.add(&step.name, Fate::Unknown, NOT_YET),
         }
     }

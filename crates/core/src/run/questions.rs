@@ -32,12 +32,15 @@ impl Questions {
         }
     }
 
-    /// A cached step has no effects, so the files that it has written do not matter.
     pub fn add(&mut self, site: &Site, reads: &Reads, is_cached: bool) {
         self.shells.insert(reads.shell.clone());
-        let is_read = |it: &String| reads.outside.contains_key(it) || !reads.written.contains(it);
-        let paths = reads.stamped().filter(|it| !is_cached || is_read(it));
-        let mut paths = paths.cloned().peekable();
+        let cached = is_cached.then(|| reads.clone().without_effects());
+        let mut paths = cached
+            .as_ref()
+            .unwrap_or(reads)
+            .stamped()
+            .cloned()
+            .peekable();
         if paths.peek().is_some() {
             self.paths.entry(site.clone()).or_default().extend(paths);
         }

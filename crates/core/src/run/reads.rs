@@ -117,6 +117,9 @@ pub struct Reads {
     /// Some of the files that it has left outside of its folder.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub written: BTreeSet<String>,
+    /// Other files that it has written: by appending, by an argument, or on the disk of one agent. Their loss is only a doubt.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub touched: BTreeSet<String>,
     /// The absolute paths that it may have deleted or moved away.
     #[serde(skip_serializing_if = "Paths::is_empty")]
     pub removed: Paths,
@@ -160,10 +163,26 @@ impl Reads {
         };
     }
 
+    /// Notes a file that exists, and that the attempt has changed.
+    pub fn add_touched(&mut self, path: &str) {
+        if self.touched.len() < MAX_ENTRIES && !self.written.contains(path) {
+            self.touched.insert(path.to_owned());
+        }
+    }
+
+    /// Returns the record for a cached step. It has no effects, so the files that it has written do not matter.
+    #[must_use]
+    pub fn without_effects(mut self) -> Self {
+        (self.written, self.touched) = Default::default();
+        self
+    }
+
     /// Returns the paths whose present state the judge needs.
     pub fn stamped(&self) -> impl Iterator<Item = &String> {
         let all = self.outside.keys().chain(self.packages.keys());
-        all.chain(&self.written).filter(|it| it.starts_with('/'))
+        all.chain(&self.written)
+            .chain(&self.touched)
+            .filter(|it| it.starts_with('/'))
     }
 
     /// Adds the outside data and the variables of the checkpoint that this attempt has continued. Its own stamps come first.
@@ -202,9 +221,14 @@ impl Reads {
         let paths = [&self.files, &self.probed, &self.removed]
             .into_iter()
             .flat_map(Paths::iter);
-        let sets = [&self.parameters, &self.variables, &self.written]
-            .into_iter()
-            .flatten();
+        let sets = [
+            &self.parameters,
+            &self.variables,
+            &self.written,
+            &self.touched,
+        ]
+        .into_iter()
+        .flatten();
         let stamped = self.outside.keys().chain(self.packages.keys());
         paths.chain(sets.chain(stamped).map(String::as_str))
     }

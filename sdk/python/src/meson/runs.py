@@ -108,7 +108,7 @@ class Run:
         seen, view = 0, get()
         while True:
             show(view)
-            self._show_warnings(view.get("warnings", ()))
+            self._show_warnings(view.get("warnings", ()), bool(view["finished_at"]))
             if view["finished_at"] or view["state"] == "stuck":
                 break
             left = _UPDATE if end is None else min(_UPDATE, end - time.monotonic())
@@ -128,11 +128,14 @@ class Run:
             raise RunFailed(f"run {self.id} {view['state']}: {reasons.of_end(self._client, view)}{remedy}\n{self.url}")
         return self
 
-    def _show_warnings(self, texts: list[str]) -> None:
+    def _show_warnings(self, texts: list[str], has_ended: bool) -> None:
         from ._runtime.warning import announced, warn_user
 
         for text in texts:
-            if text not in self._warned and text not in announced:
+            # A warning about reuse grows with each step, so only its first and its last form are shown.
+            doubt = text.partition(" reused, but ")[2]
+            grows = doubt and not has_ended and any(it.endswith(doubt) for it in self._warned)
+            if text not in self._warned and text not in announced and not grows:
                 self._warned = (*self._warned, text)
                 warn_user(plain(text))
 

@@ -38,6 +38,12 @@ impl Outside<'_> {
         }
         found.undone = reads.written.iter().find_map(|it| self.undone(it));
         found.is_of_machine = found.alter_work();
+        let mut touched = reads.touched.iter().filter(|_| work == Work::Result);
+        let lost = touched.find(|it| self.remover(it).is_some_and(|it| it != Author::Run));
+        found.doubts.extend(lost.map(|it| {
+            let name = file_name(it);
+            format!("the written {name} is gone, or on another agent; to write it again, {REPEAT}")
+        }));
         found.doubts.extend(self.unchecked(reads));
         changes.add(found);
     }
@@ -56,6 +62,9 @@ impl Outside<'_> {
         match own.author(path, now, self.key) {
             Author::Run => {}
             _ if work == Work::Checkpoint => add_file(found, path),
+            Author::Unclear if !exists => found.doubts.push(format!(
+                "{name} is gone; unless a program of the run has deleted it, {REPEAT}"
+            )),
             Author::Unclear => found.doubts.push(format!(
                 "{name} has changed, probably by a step of its run; if not, {REPEAT}"
             )),
@@ -73,18 +82,29 @@ impl Outside<'_> {
         let own = self.own?;
         let state = match now.changed_at {
             None => "is gone",
-            Some(at) if at > own.ended_at? && self.is_foreign(path) => "has changed since its run",
+            Some(at) if at > own.ended_at? && own.author(path, now, self.key) == Author::Other => {
+                "has changed since its run"
+            }
             Some(_) => return None,
         };
         Some(format!("it has written {}, which {state}", shown(path)))
     }
 
-    /// Returns false if the run may have left the path as it is.
-    pub(super) fn is_foreign(&self, path: &str) -> bool {
-        match (self.sight(path), self.own) {
-            (Sight::Found(now), Some(own)) => own.author(path, now, self.key) == Author::Other,
-            _ => true,
+    /// Returns `None` unless the path is gone.
+    fn remover(&self, path: &str) -> Option<Author> {
+        match self.sight(path) {
+            Sight::Found(now) if now.changed_at.is_none() => {
+                Some(self.own?.author(path, now, self.key))
+            }
+            _ => None,
         }
+    }
+
+    /// Lets the created files count no longer that the run may have deleted itself.
+    pub(super) fn excuse_removals(&self, reads: &mut Reads) {
+        let is_excused = |it: &String| self.remover(it).is_some_and(|it| it != Author::Other);
+        let excused = Vec::from_iter(reads.written.extract_if(.., is_excused));
+        reads.touched.extend(excused);
     }
 
     fn unchecked(&self, reads: &Reads) -> Option<String> {
@@ -101,14 +121,14 @@ impl Outside<'_> {
     }
 }
 
-const REPEAT: &str = "use `run --repeat STEP` or `retry --from STEP`";
+pub(super) const REPEAT: &str = "use `run --repeat STEP` or `retry --from STEP`";
 
 /// Returns the doubt about the files that a record lacks.
 pub(super) fn unrecorded(reads: &Reads) -> Option<String> {
     let text = match reads.extent {
         Extent::Whole => return None,
         Extent::Unknown if reads.shell.is_empty() => {
-            "outside files and packages were not checked, because the executor has not recorded them"
+            "outside files and packages were not checked, because the executor has not recorded them; to run all steps again, use --force"
         }
         // The local coordinator of release 0.5 has them, and marks other programs in this way.
         Extent::Unknown if !reads.removed.names("") => return None,

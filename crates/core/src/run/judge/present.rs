@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::outside::{Outside, add_file, unrecorded};
+use super::outside::{Outside, REPEAT, add_file, unrecorded};
 use super::own::OwnChanges;
 use super::site::{Sights, Site};
 use super::{Changes, Verdict, Wish, Work, judge};
@@ -98,9 +98,9 @@ impl Present {
         }
     }
 
-    /// Returns false if the run may have left a path as it is.
-    pub(crate) fn is_foreign(&self, site: &Site, path: &str) -> bool {
-        self.outside(site).is_foreign(path)
+    /// Turns the loss of a created file into a doubt, or into nothing, if the run may have deleted it.
+    pub(crate) fn excuse_removals(&self, site: &Site, reads: &mut Reads) {
+        self.outside(site).excuse_removals(reads);
     }
 
     fn outside(&self, site: &Site) -> Outside<'_> {
@@ -170,7 +170,7 @@ impl Present {
         }
         if !added.is_empty() {
             changes.doubts.push(format!(
-                "the environment that it has listed did not have {}",
+                "a listing of the environment did not have {}; if that matters, {REPEAT}",
                 added.join(", ")
             ));
         }

@@ -784,6 +784,7 @@ fn continuation() -> Vec<RunEvent> {
                 packages: [("/site-packages/six.py".to_owned(), "7 1.5".to_owned())].into(),
                 outside: [("/data/".to_owned(), "41d2".to_owned())].into(),
                 written: ["/data/model".to_owned()].into(),
+                touched: ["/data/log".to_owned()].into(),
                 changed: [("/\0a71c/\0e4f2".to_owned(), "58b0".to_owned())].into(),
                 extent: meson_core::run::reads::Extent::Partial,
                 ..Reads::unknown()

@@ -100,7 +100,10 @@ impl Named {
                 }
             };
             match stamps::of(path).filter(|_| Path::new(path).is_file()) {
-                Some(now) if now != *before => reads.add_change(path, &now.text, key),
+                Some(now) if now != *before => {
+                    reads.add_change(path, &now.text, key);
+                    reads.add_touched(path);
+                }
                 Some(_) if reads.outside.len() >= MAX_OUTSIDE => is_whole = false,
                 Some(now) => drop(reads.outside.entry(path.clone()).or_insert(now.text)),
                 None if before.changed_at.is_some() && !Path::new(path).exists() => {

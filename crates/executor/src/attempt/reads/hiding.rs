@@ -62,7 +62,9 @@ fn hide_outside(reads: &mut Reads, key: &NameKey, has_secrets: bool) {
         reads.removed.add(&key.hide(path));
     }
     if has_secrets {
-        reads.written = reads.written.iter().map(|it| key.hide(it)).collect();
+        for files in [&mut reads.written, &mut reads.touched] {
+            *files = files.iter().map(|it| key.hide(it)).collect();
+        }
     }
 }
 

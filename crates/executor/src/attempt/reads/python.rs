@@ -66,7 +66,7 @@ pub(super) struct Report {
     has_unseen: bool,
 }
 
-/// Returns whether a file is on a disk of this machine alone. The next step cannot rely on it, and a check would miss it.
+/// Returns whether a file is on a disk of this machine alone. A check on another agent would miss it.
 fn is_of_agent(path: &str) -> bool {
     let device = |path: &Path| path.metadata().map(|it| it.dev()).ok();
     let own = [device(Path::new("/")), device(&std::env::temp_dir())];
@@ -222,6 +222,9 @@ impl Report {
             let left = stamps::of(path).filter(|it| it.changed_at.is_some());
             if let Some((left, key)) = left.zip(key) {
                 reads.add_change(path, &left.text, key);
+                if !reads.outside.contains_key(path) && Path::new(path).is_file() {
+                    reads.add_touched(path);
+                }
             }
         }
         for path in &self.own {

@@ -108,11 +108,19 @@ pub(crate) async fn print_start(
         let has_task =
             !detail.taken_over.is_empty() && detail.live.iter().any(|it| it.host.is_some());
         if has_task || detail.run.finished_at.is_some() || start.elapsed() >= PATIENCE {
-            printed.print_new(&detail.taken_over);
+            printed.print_new(&decisions(&detail));
             return note_defaults(client, &detail, request).await;
         }
         sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Returns the lines about the reuse of earlier work, with its warnings.
+pub(crate) fn decisions(detail: &RunDetail) -> Vec<String> {
+    let warnings = detail.run.warnings.iter();
+    let doubts = warnings.filter(|it| it.contains(" reused, but "));
+    let doubts = doubts.map(|it| format!("warning: {it}"));
+    detail.taken_over.iter().cloned().chain(doubts).collect()
 }
 
 /// The decisions of one run that have been printed.
@@ -181,7 +189,7 @@ pub(crate) fn text(detail: &RunDetail) -> String {
 pub(crate) async fn note_retry(client: &Client, run: &str) {
     let path = format!("/v1/runs/{run}");
     if let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
-        detail.taken_over.iter().for_each(|it| eprintln!("{it}"));
+        Printed::default().print_new(&decisions(&detail));
     }
     eprintln!(
         "a retry runs the old code; to use changed code: {}",

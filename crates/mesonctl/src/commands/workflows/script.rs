@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::api::client::Client;
 use crate::api::paths::{run_path, workflow_path};
 use crate::commands::runs::logs::{self, LogFilter};
-use crate::commands::runs::takeover::Printed;
+use crate::commands::runs::takeover::{Printed, decisions};
 use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Arguments;
 use crate::commands::workflows::compile::python;
@@ -141,10 +141,9 @@ async fn follow(
         ended = &mut log => ended?,
         _ = print_taken_over(client, id, &mut printed) => log.await?,
     }
-    let RunDetail {
-        run, taken_over, ..
-    } = client.waiting_for(id).get(&run_path(id)?, &[]).await?;
-    printed.print_new(&taken_over);
+    let detail: RunDetail = client.waiting_for(id).get(&run_path(id)?, &[]).await?;
+    printed.print_new(&decisions(&detail));
+    let run = detail.run;
     let has_files = run
         .steps
         .iter()
@@ -199,6 +198,6 @@ async fn print_taken_over(client: &Client, id: &str, printed: &mut Printed) -> R
     tokio::time::sleep(PATIENCE).await;
     let path = run_path(id)?;
     let detail: RunDetail = client.get(&path, &[]).await?;
-    printed.print_new(&detail.taken_over);
+    printed.print_new(&decisions(&detail));
     Ok(())
 }
