@@ -86,16 +86,9 @@ def test_own_inserts_are_no_change_and_foreign_ones_a_warning(user):
 
 
 def test_insert_of_a_called_workflow_is_no_certain_change(user):
-    steps = DATABASE + """
-@step
-def count():
-    return len(query("select * from sales"))
-
-@workflow
-def inner():
-    load(1)
-"""
-    user.write(steps, ["count()", "inner()", "return report()"])
+    count = "@step\ndef count():\n    return len(query('select * from sales'))"
+    calls = ["count()", "@workflow", "def inner():", "    load(1)", "inner()", "return report()"]
+    user.write(DATABASE + count, calls)
     query(user, "create table sales (amount)")
     run = user.run()
     (user.outside / "online").touch()
