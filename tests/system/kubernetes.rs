@@ -55,7 +55,7 @@ fn pod_checks_more_files_than_its_message_can_hold() {
     };
     let names = Vec::from_iter((1..60).map(|it| format!("{}/bin/sh", "/.".repeat(it))));
     let step = format!(
-        "command(name = 'sum', run = 'cksum {}', cache = True)",
+        "command(name = 'sum', run = ': {}', cache = True)",
         names.join(" ")
     );
     let file = dev.file("reads", &format!("workflow(name = 'reads', flow = {step})"));
