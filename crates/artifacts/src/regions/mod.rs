@@ -37,6 +37,8 @@ use crate::store::BlobStore;
 /// A request may be long. While it lasts, a small one shows at this interval whether the store still responds.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 const PROBE_WITHIN: Duration = Duration::from_secs(4);
+/// The nodes of a new cluster are ready some seconds before they have agreed on their stores.
+const AGREED_WITHIN: Duration = Duration::from_secs(20);
 
 /// One store of a cluster. Cheap to clone.
 #[derive(Clone)]
@@ -114,7 +116,13 @@ impl Store {
 
     /// Records the result of a periodic check. Only this ends an outage.
     pub fn set_up(&self, is_up: bool) {
-        self.is_up.send_replace(is_up && self.refusal().is_none());
+        let is_up = (is_up || self.is_awaited()) && self.refusal().is_none();
+        self.is_up.send_replace(is_up);
+    }
+
+    /// Returns whether the store responds, and only waits for the agreement of the cluster. That is no outage.
+    fn is_awaited(&self) -> bool {
+        matches!(self.sight(), Sight::Awaits(_)) && *self.gate().borrow() == Gate::Undecided
     }
 
     #[must_use]
@@ -135,8 +143,8 @@ impl Store {
     pub fn set_gate(&self, gate: Gate) {
         let replace = |known: &mut Gate| std::mem::replace(known, gate.clone()) != gate;
         self.blobs.backend.gate().send_if_modified(replace);
-        if self.refusal().is_some() {
-            self.set_up(false);
+        if self.refusal().is_some() || self.is_awaited() {
+            self.set_up(self.is_awaited());
         }
     }
 
@@ -170,6 +178,12 @@ impl Store {
         &self,
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
+        if self.is_awaited() {
+            let mut gate = self.gate();
+            let agreed = gate.wait_for(|it| *it != Gate::Undecided);
+            // After that time, the request fails with the cause.
+            let _ = Box::pin(timeout(AGREED_WITHIN, agreed)).await;
+        }
         let probe = async {
             loop {
                 sleep(PROBE_EVERY).await;
@@ -388,5 +402,29 @@ impl Stores {
                 .map(|it| it.blobs.delete_unchanged(digest, since)),
         );
         Ok(try_join_all(deletions).await?.contains(&true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn request_waits_for_the_agreement_on_a_store_that_responds() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = StoreConfig::new(format!("file://{}", folder.path().display()));
+        let store = Store::new("eu", BlobStore::open(&config).unwrap());
+        store.set_sight(Sight::Awaits(None));
+        store.set_gate(Gate::Undecided);
+        // A periodic check has failed at the gate.
+        store.set_up(false);
+        let mut request = Box::pin(store.while_up(async { Ok(()) }));
+        assert!(request.as_mut().now_or_never().is_none());
+        store.set_gate(Gate::Open);
+        request.await.unwrap();
+        store.set_up(false);
+        assert!(!store.is_up());
     }
 }
