@@ -14,7 +14,8 @@ def read(folder: str, number: int) -> str:
     return Path(folder, str(number)).read_text()
 
 
-@step
+# With an option for Slurm, it gets a job of its own, as a check does.
+@step(env={"MESON_SBATCH": "--time=5"})
 def nothing() -> None:
     pass
 
