@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(undone("ok, ok, ok, failed, handler 1"), [1, 2, 4]);
         assert_eq!(undone("ok, ok, failed, handler"), [0, 1, 3]);
         assert_eq!(undone("ok, ok, failed, handler 3"), [3]);
-        assert_eq!(undone("ok, ok, finally 0, handler 3"), [0, 1, 2, 3]);
+        assert_eq!(undone("ok, ok, handler 0, handler 3"), [0, 1, 2, 3]);
         assert_eq!(undone("ok, ok, finally 0, failed"), [0; 0]);
         assert_eq!(
             undone("ok, finally 0, ok, failed, finally 2, failed"),
