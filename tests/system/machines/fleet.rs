@@ -79,6 +79,14 @@ impl Fleet {
             .into_iter()
             .for_each(|it| drop(fleet.install(&host(fleet.on(it)))));
         fleet.wait_until_well(3);
+        let (curl, first) = (fleet.curl(), host(fleet.on(NODES[0])));
+        wait_for("each node has reported its settings", DEADLINE, || {
+            let (_, output) =
+                fleet.tries(&format!("{curl} https://{first}:7070/v1/cluster/settings"));
+            let view: serde_json::Value = serde_json::from_str(&output).ok()?;
+            let has_store = view["stores"]["store"].is_object();
+            (has_store && view["nodes"].as_array()?.len() == NODES.len()).then_some(())
+        });
         Some(fleet)
     }
 
