@@ -14,8 +14,8 @@ def read(folder: str, number: int) -> str:
     return Path(folder, str(number)).read_text()
 
 
-# With an option for Slurm, it gets a job of its own, as a check does.
-@step(env={"MESON_SBATCH": "--time=5"})
+# It may get a worker that is left, whereas a check needs a new job.
+@step
 def nothing() -> None:
     pass
 
