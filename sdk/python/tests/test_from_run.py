@@ -249,6 +249,57 @@ def test_class_counts_for_others_only_in_a_cached_result(project, cache):
     assert (project.run("python", "-c", show) != before) == cache
 
 
+@pytest.mark.parametrize("kind", ["", "dynamic=True"])
+def test_constant_of_a_later_step_keeps_a_cached_result(project, kind):
+    code = f"""
+    RATE = 111
+
+    @step(cache=True)
+    def load(home):
+        note("load")
+
+    @step
+    def fit(rows):
+        return RATE
+
+    @workflow({kind})
+    def flow():
+        return fit(load(str(HOME)))
+    """
+    loop = Loop(project, code)
+    loop.run()
+    loop.edit("111", "222")
+    assert (loop.run().result, loop.notes) == (222, [])
+
+
+@pytest.mark.parametrize("cache", [False, True])
+def test_passed_function_counts_only_from_its_step_on(project, cache):
+    code = f"""
+    def loss():
+        return 111
+
+    @step(cache={cache})
+    def load(home):
+        note("load")
+
+    @step(cache={cache})
+    def choose(function, rows):
+        return function
+
+    @step(cache={cache})
+    def fit(function):
+        return function()
+
+    @workflow
+    def flow():
+        return fit(choose(loss, load(str(HOME))))
+    """
+    loop = Loop(project, code)
+    first = loop.run()
+    loop.edit("111", "222")
+    assert (loop.run(*[] if cache else ["--from", first.id]).result, loop.notes) == (222, [])
+
+
 def test_search_repeats_no_epoch_until_its_result_changes(project):
     code = """
     @step(retries=0)

@@ -99,7 +99,11 @@ class Call(Source):
         self.place = user_line()
         # The arguments as the user has passed them, and as JSON with placeholders.
         self.given = given
+        code = recording().uploads.code if given else []
+        known = len(code)
         self.arguments = {name: encode(name, value) for name, value in given.items()}
+        # The classes and functions in these arguments.
+        self.code = code[known:]
         # The fields of the step in a definition. Their texts can have placeholders.
         self.fields = dict(step.fields)
         # For `Function`.

@@ -6,6 +6,7 @@ import inspect
 import json
 import os
 import sys
+from collections import Counter
 from collections.abc import Callable
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -212,6 +213,7 @@ class Compiler:
         self.uploads = uploads
         self.project = Project(Bundle(_root(recorded)), is_live=True)
         self._is_dynamic = any(call.options.get("dynamic") for call in _all_calls(recorded))
+        self._calls = flow.calls(recorded.flow)
         self._listed: set[str] = set()
         # The same without the copies of the project that scripts get.
         self._chosen: set[str] = set()
@@ -319,11 +321,13 @@ class Compiler:
         if self._cells:
             file = os.path.join(project.bundle.root, f"{NOTEBOOK}.py")
             project.add_module(finder.add(Module(NOTEBOOK, file, [], self._cells.source().encode())), finder)
-        for module, name in sorted(self.uploads.code):
+        of_calls = [(it, call.name) for call in self._calls if not call.workflow for it in call.code]
+        of_all = Counter(self.uploads.code) - Counter(it for it, _ in of_calls)
+        for (module, name), receiver in sorted({*of_calls, *((it, "") for it in of_all)}):
             is_script = module == main_name() != NOTEBOOK
             found = finder.add(targets.module_of(main)) if is_script else finder.find(module)
             if found is not None:
-                project.add_passed(found, name)
+                project.add_passed(found, name, receiver)
         reaches = project.complete(definition, self._listed)
         for reach in reaches:
             targets.refuse_changed_globals(reach)

@@ -6,7 +6,6 @@ A module keeps its path if it is in the root of the bundle. Others go to `.meson
 
 from __future__ import annotations
 
-import ast
 import hashlib
 import json
 import os
@@ -23,7 +22,6 @@ from .keys import Key, arguments_of
 from .modules import Finder, Module
 from .reach import Reach
 from .reads import Reads
-from .syntax import Statement
 
 # The file with the folders that the executor adds to PYTHONPATH. See crates/executor/src/setup/python.rs.
 _IMPORT_PATH = ".meson-path"
@@ -66,8 +64,8 @@ class Project:
         # Digests of the packages that cannot travel, by name.
         self._installed: dict[str, str] = {}
         self._import_path: dict[str, None] = {}
-        # The classes and functions in the values that the user passes.
-        self._passed: set[tuple[Module, str]] = set()
+        # The classes and functions in the values that the user passes, by the step that gets them first.
+        self._passed: dict[str, set[tuple[Module, str]]] = {}
         # The paths in the copy of the project that a `Script` gets.
         self.copied: set[str] = set()
         # The listed files that may name code.
@@ -103,10 +101,10 @@ class Project:
         """Returns whether the bundle has a module."""
         return any(module.name == name for module, _ in self._modules.values())
 
-    def add_passed(self, module: Module, name: str) -> None:
-        """Adds the class or function of a value that a step may get."""
+    def add_passed(self, module: Module, name: str, step: str) -> None:
+        """Adds the class or function of a value that a step of the outer workflow gets. Empty: any step may get it."""
         self.add_module(module, self.finder())
-        self._passed.add((module, name.partition(".")[0]))
+        self._passed.setdefault(step, set()).add((module, name.partition(".")[0]))
 
     def add_file(self, path: str) -> tuple[Module, Finder]:
         """Adds what a file of the bundle imports, as a script or for a call."""
@@ -236,14 +234,20 @@ class Project:
         # A step can get objects of earlier steps, and in a loop that carries values also those of later ones.
         text = json.dumps(definition)
         is_circle, has_loop, has_alias = (f'"{word}"' in text for word in ("carry", "for_each", "alias"))
-        values = [set(reach.values) for reach in reaches]
-        earlier = self._passed.union(*values * is_circle)
-        cached = self._passed.union(*(it.values for step, it in zip(steps, reaches) if _may_be_cached(step, it)))
+        values = [_code_in(reach) for reach in reaches]
+        all_passed = {it for of_step in self._passed.values() for it in of_step}
+        # An argument cannot reach earlier steps, unless the definition has renamed its step.
+        in_order = set() if is_circle else {step["name"] for it, step in with_workflows(definition) if it is definition}
+        passed = {it for name, of_step in self._passed.items() if name not in in_order for it in of_step}
+        earlier = passed.union(*values * is_circle)
+        cached = all_passed.union(*(of for step, it, of in zip(steps, reaches, values) if _may_be_cached(step, it)))
         made = {it for step, call in zip(steps, calls) if call and _is_dynamic(step) for it in self._made_by(*call)}
         literals: dict[int, list[tuple[str, str]]] = {}
         for number, ((workflow, step), reach) in enumerate(zip(with_workflows(definition), reaches)):
             takes_values = "inputs" in step or has_loop
-            received = earlier if takes_values else self._passed
+            if own := self._passed.get(step["name"]):
+                passed, earlier = passed | own, earlier | own
+            received = earlier if takes_values else passed
             self._received[id(step)] = received & (cached | made), has_alias and takes_values
             earlier = earlier if values[number] <= earlier else earlier | values[number]
             if "cache" in step:
@@ -263,7 +267,7 @@ class Project:
         module, finder = self.add_file(file)
         reach = Reach(finder, only_step=function)
         reach.add(module, (function,))
-        return {(it, name) for it, name in reach.values if not all(map(_is_literal, it.by_name.get(name, ())))}
+        return _code_in(reach)
 
     def reached_code(
         self, workflow: Definition, step: dict[str, Any], place: dict[str, Any]
@@ -362,10 +366,9 @@ def _is_dynamic(step: dict[str, Any]) -> bool:
     return "MESON_DYNAMIC_FUNCTION" in step.get("env", ())
 
 
-def _is_literal(statement: Statement) -> bool:
-    """Returns whether a statement only names plain data, which an argument has as a value."""
-    kinds = (ast.Call, ast.Lambda, ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
-    return not any(isinstance(it, kinds) for it in ast.walk(statement.node))
+def _code_in(reach: Reach) -> set[tuple[Module, str]]:
+    """Returns the classes and functions to which a result can refer."""
+    return {(it, name) for it, name in reach.values if not all(of.is_literal for of in it.by_name.get(name, ()))}
 
 
 def _may_be_cached(step: dict[str, Any], reach: Reach) -> bool:

@@ -153,6 +153,11 @@ class Statement:
         return {node.id for node in ast.walk(self.node) if isinstance(node, ast.Name)}
 
     @cached_property
+    def is_literal(self) -> bool:
+        """Whether it only names plain data, which an argument has as a value."""
+        return not any(isinstance(it, (ast.Call, ast.Lambda, *Definition)) for it in ast.walk(self.node))
+
+    @cached_property
     def always_counts(self) -> bool:
         """Whether it can have another effect than binding its names."""
         node = self.node

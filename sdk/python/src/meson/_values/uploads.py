@@ -31,8 +31,8 @@ class Uploads:
         # The file with the content of each digest.
         self._files: dict[str, str] = {}
         self._references: dict[str, dict[str, Any]] = {}
-        # The modules and names of the classes and functions in the values.
-        self.code: set[tuple[str, str]] = set()
+        # The modules and names of the classes and functions in the values, once for each value.
+        self.code: list[tuple[str, str]] = []
 
     def new_path(self, name: str) -> str:
         self._count += 1
@@ -61,7 +61,7 @@ class Uploads:
                 _check_size(file[FILE])
         except MesonError as error:
             raise MesonError(f"cannot pass `{name}`{place}: {error}") from None
-        self.code |= encoder.code
+        self.code += encoder.code
         return encoded
 
     def store(self, name: str, value: object) -> dict[str, Any]:
