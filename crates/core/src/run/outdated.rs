@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::input::Judged;
-use super::judge::{OwnChanges, Present, Site, Subject, Verdict, Wish, Work, judge};
+use super::judge::{OwnChanges, Present, Site, Subject, Verdict, Wish, Work, judge, with_reuse};
 use super::key::RecordKey;
 use super::plan::Plan;
 use super::record::{Record, StepRecord};
@@ -51,7 +51,7 @@ impl Retry<'_> {
             // The rules for cleanups repeat these, and keep later checkpoints.
             let of_graph = released(self.plan, at.node).filter(|_| awaits_cleanup(&state, at));
             let of_call = calls.undone(self.plan, at).filter(|_| !is_wished);
-            let remedy = |why| format!("{why}; to keep its result, use --reuse {}", step.name);
+            let remedy = |why: String| with_reuse(&why, &step.name);
             if let Some(why) = of_graph.or(of_call.map(remedy)) {
                 // The cache still has the result of a call.
                 if step.cache.is_none() || self.plan.function().is_none() {

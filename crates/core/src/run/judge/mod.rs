@@ -68,7 +68,7 @@ impl Changes {
     /// Adds to the reason for a repeat how to avoid it, if the user may not have meant to cause it.
     pub(super) fn with_remedy(&self, why: String, step: &str) -> String {
         match why != ASKED && (self.is_of_machine || !self.alter_work()) {
-            true => format!("{why}; to keep its result, use --reuse {step}"),
+            true => with_reuse(&why, step),
             false => why,
         }
     }
@@ -76,6 +76,11 @@ impl Changes {
     fn reason(&self) -> String {
         Reuse::reason([&self.shape[..], &self.inputs, &self.code].concat())
     }
+}
+
+/// Adds to the reason for a repeat how to avoid it.
+pub(super) fn with_reuse(why: &str, step: &str) -> String {
+    format!("{why}; to keep its result, use --reuse {step}")
 }
 
 /// What a step has left.
@@ -108,10 +113,11 @@ pub fn judge(work: Work, changes: &Changes, wish: Wish) -> Verdict {
     match (work, wish) {
         (_, Wish::Repeat) => Verdict::Repeat(ASKED.to_owned()),
         (Work::Result, Wish::Reuse) => Verdict::Keep(Doubts::new()),
-        (Work::Result, _) if changes.alter_work() => Verdict::Repeat(changes.reason()),
-        (Work::Result, _) => match &changes.undone {
-            Some(why) => Verdict::Repeat(why.clone()),
-            None => Verdict::Keep(changes.doubts.clone()),
+        (Work::Result, _) => match (changes.alter_work(), &changes.undone) {
+            (true, Some(why)) => Verdict::Repeat(format!("{}, and {why}", changes.reason())),
+            (true, None) => Verdict::Repeat(changes.reason()),
+            (false, Some(why)) => Verdict::Repeat(why.clone()),
+            (false, None) => Verdict::Keep(changes.doubts.clone()),
         },
         (Work::Checkpoint, _) if !changes.shape.is_empty() => Verdict::Repeat(changes.reason()),
         (Work::Checkpoint, Wish::None) if !changes.inputs.is_empty() => Verdict::Repeat(format!(
