@@ -337,6 +337,11 @@ impl Step {
         matches!(self.kind, StepKind::Command(Command::Function(_)))
     }
 
+    /// Returns whether Meson has added it for the result of a workflow or a branch.
+    pub(crate) fn only_passes_values(&self) -> bool {
+        ["return", "choice"].contains(&self.function.as_str())
+    }
+
     /// Returns whether the cache or the ids of its artifacts decide about its result.
     pub(crate) fn has_own_key(&self) -> bool {
         self.cache.is_some() || !self.produces.is_empty()

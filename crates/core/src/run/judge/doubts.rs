@@ -25,7 +25,7 @@ pub(crate) fn next(warnings: &[String], step: &Step, doubt: &str) -> Option<Stri
     // These are programs of Meson, and read only their inputs.
     let is_own = step.name.starts_with(PYTHON_ENVIRONMENT)
         || Batching::of(step).is_some()
-        || ["return", "choice"].contains(&step.function.as_str());
+        || step.only_passes_values();
     let known = Vec::from_iter(warnings.iter().filter_map(|it| parts(it)));
     let of_step = Vec::from_iter(known.iter().filter(|it| it.0 == step.name));
     if is_own || of_step.len() >= PER_STEP || of_step.iter().any(|it| it.1 == doubt) {

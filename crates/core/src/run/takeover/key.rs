@@ -33,11 +33,7 @@ pub(super) struct Key {
 pub(super) fn has_only_functions(workflow: &Definition) -> bool {
     workflow.steps().all(|(_, step)| match &step.kind {
         StepKind::Workflow { definition, .. } => has_only_functions(definition),
-        kind => {
-            step.is_function()
-                || !kind.has_task()
-                || ["return", "choice"].contains(&step.function.as_str())
-        }
+        kind => step.is_function() || !kind.has_task() || step.only_passes_values(),
     })
 }
 
