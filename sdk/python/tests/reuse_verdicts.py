@@ -143,6 +143,9 @@ class Referee:
             return []
         if self.state.is_broken:
             return unaffected
+        if case.kind == "graph" and any(not it.is_outside for it in case.changes(self.state)):
+            # The author has declared that a cached step depends on the `files` that it lists.
+            unaffected = list(takewhile(lambda it: not it.is_cached or case.lists_files not in (None, it), unaffected))
         if case.failure == "typo" and not (case.kind == "scripts" and case.failing is last):
             return []
         if case.failure == "missing key":
