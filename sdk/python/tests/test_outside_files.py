@@ -227,34 +227,59 @@ def test_listing_depends_on_the_variables_of_its_time_in_both_clients(user):
     assert user.run(RATE="2").result == "2"
 
 
-@contextmanager
-def hanging(folder):
-    """Mounts a file system whose server never answers."""
+@pytest.fixture
+def mounted(request, user):
+    """Returns a context in which all agents have another file system at a folder."""
     if os.geteuid() != 0:
         pytest.skip("a mount needs root")
-    library, device = ctypes.CDLL(None, use_errno=True), os.open("/dev/fuse", os.O_RDWR)
-    options = f"fd={device},rootmode=40000,user_id=0,group_id=0".encode()
-    assert library.mount(b"hangs", bytes(folder), b"fuse", 0, options) == 0, os.strerror(ctypes.get_errno())
-    try:
-        yield
-    finally:
-        os.close(device)
-        library.umount2(bytes(folder), 2)
+    library, is_apart = ctypes.CDLL(None, use_errno=True), request.node.callspec.params["user"] == "machines"
+    # A machine gets the mounts of the host at its start.
+    spread = request.getfixturevalue("machines").kill_agent if is_apart else lambda: None
+
+    @contextmanager
+    def mount(folder, kind):
+        # The server of this device never answers.
+        device = os.open("/dev/fuse", os.O_RDWR)
+        options = f"fd={device},rootmode=40000,user_id=0,group_id=0" if kind == "fuse" else ""
+        status = library.mount(b"other", bytes(folder), kind.encode(), 0, options.encode())
+        assert status == 0, os.strerror(ctypes.get_errno())
+        try:
+            spread()
+            yield
+        finally:
+            os.close(device)
+            library.umount2(bytes(folder), 2)
+            spread()
+
+    return mount
 
 
-@on_laptop
-def test_mount_that_hangs_is_named_and_hides_no_other_change(user):
+def cached_reads(user):
     steps = """
-    @step(cache=True)
+    @step(cache=True, retries=0)
     def read(folder):
         return (OUT / folder / "rows").read_text()
     """
     user.write(steps, ["with meson.parallel():", "    far, near = read('far'), read('near')", "return far, near"])
     Project(user.outside, "").write({"far/rows": "1", "near/rows": "1"})
     user.run()
+
+
+def test_mount_that_hangs_is_named_and_hides_no_other_change(user, mounted):
+    cached_reads(user)
     (user.outside / "near/rows").write_text("2")
-    with hanging(user.outside / "far"):
+    with mounted(user.outside / "far", "fuse"):
         run = user.run()
     assert run.result == ["1", "2"]
     [warning] = status(user, run)["warnings"]
     assert f"{user.outside}/far/rows was not checked" in warning
+
+
+@pytest.mark.parametrize("user", ["machines"], indirect=True)
+def test_agent_without_the_mount_gives_no_old_result(user, mounted):
+    cached_reads(user)
+    (user.outside / "far/rows").write_text("2")
+    with mounted(user.outside / "far", "tmpfs"):
+        run = user.run()
+    assert run.state == "failed" and f"{user.outside}/far/rows" in user.printed
+    assert user.run().result == ["2", "1"]
