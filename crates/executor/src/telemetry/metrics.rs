@@ -173,6 +173,12 @@ impl Metrics {
         for root in &self.roots {
             self.events.search(root);
         }
+        if self.events.is_full {
+            self.values.note("event files", || {
+                let limit = super::tensorboard::MAX_FILES;
+                format!("the step has more than {limit} event files of TensorBoard, so some curves are missing")
+            });
+        }
         let is_separate =
             LazyCell::new(|| self.training.entry(SEPARATE).symlink_metadata().is_ok());
         let is_damaged = self.events.read(|name, point| match *is_separate {

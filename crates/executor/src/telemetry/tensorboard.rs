@@ -3,6 +3,7 @@
 //! A file is a sequence of records: the length in eight bytes, a checksum in four, an `Event`, and another checksum. The
 //! messages are in <https://github.com/tensorflow/tensorboard/tree/master/tensorboard/compat/proto>.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -18,8 +19,10 @@ use crate::telemetry::curve_names::CurveNames;
 
 /// A search looks at this many entries in their order, and divides as many among the folders. It goes down to this depth.
 const MAX_ENTRIES: usize = 5_000;
-const MAX_DEPTH: usize = 6;
-const MAX_FILES: usize = 64;
+const MAX_DEPTH: usize = 10;
+pub(crate) const MAX_FILES: usize = 64;
+/// The clock of a file server can be behind by this many seconds. Such files get only half of the places.
+const SKEW: f64 = 600.0;
 /// Larger records are images or graphs, and are not read.
 const MAX_RECORD_BYTES: u64 = 1 << 20;
 const HEADER_BYTES: u64 = 12;
@@ -134,6 +137,8 @@ pub(crate) struct EventFiles {
     pub(crate) names: CurveNames,
     /// Seconds since 1970. Earlier events have come with the workflow or a checkpoint.
     since: f64,
+    /// Whether a new file has found no place.
+    pub(crate) is_full: bool,
 }
 
 impl EventFiles {
@@ -142,6 +147,7 @@ impl EventFiles {
             files: BTreeMap::new(),
             names,
             since,
+            is_full: false,
         }
     }
 
@@ -176,18 +182,14 @@ impl EventFiles {
             let name = entry.file_name().to_string_lossy().into_owned();
             if entry.file_type()?.is_dir() {
                 folders.extend((depth > 0 && !name.starts_with('.')).then(|| (name, entry.path())));
-            } else if name.contains("tfevents") && self.files.len() < MAX_FILES {
+            } else if name.contains("tfevents") {
                 has_events = true;
-                let file = open_file(&entry.path())?;
-                let inode = file.metadata()?.ino();
-                self.files.entry(inode).or_insert(EventFile {
-                    file,
-                    offset: 0,
-                    prefix: place.prefix.clone(),
-                    folder: place.path.clone(),
-                });
+                // The step may have deleted it.
+                let _ = self.open(&entry.path(), place);
             }
         }
+        // In the folder of a user, the logs of earlier runs must not use up the budget.
+        folders.sort_by_cached_key(|(_, path)| Reverse(path.metadata().map(|it| it.mtime()).ok()));
         let share = share / folders.len().max(1);
         for (name, path) in folders {
             let _ = self.search_in(
@@ -197,6 +199,29 @@ impl EventFiles {
                 budget,
                 share,
             );
+        }
+        Ok(())
+    }
+
+    /// Skips a file that has not changed since the start of the attempt.
+    fn open(&mut self, path: &Path, place: &Place) -> io::Result<()> {
+        let status = path.symlink_metadata()?;
+        let (age, count) = (self.since - status.mtime() as f64, self.files.len());
+        let is_new = age <= 1.0;
+        if self.files.contains_key(&status.ino())
+            || !(is_new || (age < SKEW && count < MAX_FILES / 2))
+        {
+            return Ok(());
+        }
+        self.is_full |= count >= MAX_FILES;
+        if count < MAX_FILES {
+            let file = EventFile {
+                file: open_file(path)?,
+                offset: 0,
+                prefix: place.prefix.clone(),
+                folder: place.path.clone(),
+            };
+            self.files.insert(status.ino(), file);
         }
         Ok(())
     }
