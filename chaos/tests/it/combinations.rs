@@ -113,8 +113,12 @@ fn games_have_each_action() {
     let routes = include_str!("../../../crates/api/src/routes.rs").lines();
     let changing = routes
         .filter_map(|it| it.split_once("(\"/v1/runs/{run}"))
-        // A request for stacks or verdicts does not change the run.
-        .filter(|it| !it.1.starts_with("/stacks") && !it.1.starts_with("/verdicts"))
+        // These requests do not change the run.
+        .filter(|it| {
+            !["/stacks", "/verdicts", "/again"]
+                .iter()
+                .any(|path| it.1.starts_with(path))
+        })
         .filter(|it| !it.0.ends_with("get"));
     let changing = changing.map(|it| it.1.split('"').next().unwrap().to_owned());
     assert_eq!(

@@ -72,6 +72,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/runs/{run}/definition", VIEWER, OF_RUN, "Get the workflow definition of a run", to(runs::definition)).returns::<Definition>(),
         post("/v1/runs/{run}/cancel", AUTHOR, OF_RUN, "Cancel a run and kill its tasks", to(runs::cancel)).takes::<CancelRun>().returns::<Empty>(),
         post("/v1/runs/{run}/retry", AUTHOR, OF_RUN, "Retry a finished run, or resume a stuck one", to(runs::retry)).takes::<RetryRun>().returns::<RunRetried>().also(&[429, 507]),
+        post("/v1/runs/{run}/again", AUTHOR, OF_RUN, "Start a new run with the code of this one", to(runs::again)).takes::<RepeatRun>().creates::<RunAccepted>().also(&[429, 503]),
         post("/v1/runs/{run}/verdicts", AUTHOR, OF_RUN, "List what a retry or a new run would reuse, and start neither", to(runs::verdicts)).takes::<AskVerdicts>().returns::<Verdicts>(),
         post("/v1/runs/{run}/pause", AUTHOR, OF_RUN, "Pause a run: running steps continue, and no others start", to(pause::pause)).takes::<PauseRun>().returns::<Empty>(),
         post("/v1/runs/{run}/resume", AUTHOR, OF_RUN, "End the pause of a run", to(pause::resume)).returns::<Empty>(),

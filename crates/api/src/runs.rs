@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
+use meson_core::definition::Definition;
 use meson_core::ids::RunId;
 use meson_engine::{Coverage, RunFilter, Submitter};
 use meson_protocol::api::{
-    AskVerdicts, CancelRun, DrawRunId, RetryRun, RunAccepted, RunRetried, SubmitRun,
+    AskVerdicts, CancelRun, DrawRunId, RepeatRun, RetryRun, RunAccepted, RunRetried, SubmitRun,
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -38,6 +39,35 @@ pub(crate) async fn submit(
 ) -> Response {
     let submitter = admit(&state, &caller, &sight, &body).await?;
     let accepted = state.engine.submit_for(body.into_inner(), submitter).await;
+    Ok(accepted_response(
+        &accepted.map_err(|error| sight.without_hints(error))?,
+    ))
+}
+
+pub(crate) async fn again(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
+    run: Path<String>,
+    body: Json<RepeatRun>,
+) -> Response {
+    let id = check_owner(&state, &caller, &run).await?;
+    let (earlier, RepeatRun { params, force }) =
+        (state.engine.run(&id).await?.run, body.into_inner());
+    let definition = Definition {
+        owner: earlier.owner,
+        ..Definition::clone(&*state.engine.definition(&id).await?)
+    };
+    let submitter = caller.submitter(&definition)?;
+    let request = SubmitRun {
+        params,
+        force,
+        bundle: earlier.bundle,
+        tags: earlier.tags,
+        variables_of: Some(id),
+        ..SubmitRun::new(definition)
+    };
+    let accepted = state.engine.submit_for(request, submitter).await;
     Ok(accepted_response(
         &accepted.map_err(|error| sight.without_hints(error))?,
     ))

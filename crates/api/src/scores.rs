@@ -53,13 +53,18 @@ pub(crate) async fn show(
         .map_err(unreadable)?;
     let lost = state.engine.attempts_without_store(&id).await?;
     let mut found = RunScores {
-        settings: run.params.clone(),
+        settings: run
+            .params
+            .clone()
+            .into_iter()
+            .chain(run.flags.clone())
+            .collect(),
         missing: lost
             .first()
             .map(|(task, problem)| format!("the values of {task} are missing: {problem}")),
         ..RunScores::default()
     };
-    // The run of a command has its flags only in this tag.
+    // Commands can also differ in other words than flags.
     if let Some(command) = run.tags.get("command").filter(|_| run.params.is_empty()) {
         found
             .settings

@@ -127,6 +127,10 @@ impl ClusterVersion {
     pub const EARLIER_JOURNALS: Self = Self::V6;
     /// A refused start of a schedule, a trigger or a backfill is a failed run.
     pub const REFUSED_RUNS: Self = Self::V6;
+    /// An attempt can start with the files of an earlier one.
+    pub const GIVEN_FILES: Self = Self::V6;
+    /// A command places its values, a run knows the flags of its command, and can get the variables of another one.
+    pub const COMMANDS: Self = Self::V6;
 }
 
 impl fmt::Display for ClusterVersion {

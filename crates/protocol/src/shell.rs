@@ -3,8 +3,13 @@
 //! `mesond dev` has a folder that only its user can read. A client writes the variables of its process there, as a JSON
 //! object in `NAME.json`, and executors read them. So they are in no request, definition or backup.
 //!
-//! `NAME` is the id of a run, or the name of a workflow. The file of a workflow is for runs that no client has started, such
-//! as scheduled ones. `sdk/python/src/meson/_client/shell.py` writes the same files.
+//! A run gets the first file that exists. `sdk/python/src/meson/_client/shell.py` writes the same files.
+//!
+//! | file | has the variables of |
+//! |---|---|
+//! | `runs/ID.json` | the client that has started the run, or its parent |
+//! | `WORKFLOW.deployed.json` | the last deployment, so that no experiment changes a schedule |
+//! | `WORKFLOW.json` | the last submission or deployment |
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -25,6 +30,7 @@ pub const VARIABLE: &str = "MESON_EXECUTOR_SHELLS";
 const KEEP: Duration = Duration::from_secs(30 * 86_400);
 /// The subfolder for runs. Those of workflows are kept.
 const RUNS: &str = "runs";
+const DEPLOYED: &str = "deployed.json";
 /// The subfolder with a file for each [`Version`].
 const VERSIONS: &str = "versions";
 /// The file with random bytes for the ids of versions. With a plain digest, a reader of a backup could test guesses of a value.
@@ -58,6 +64,7 @@ pub fn prepare(folder: &Path) -> io::Result<()> {
 pub enum Receiver<'a> {
     Run(&'a RunId),
     Workflow(&'a str),
+    Deployment(&'a str),
 }
 
 /// Stores the variables. Does nothing if the folder is not one that [`prepare`] has created for this user, for example
@@ -78,12 +85,29 @@ pub fn write(
     let file = folder.join(match receiver {
         Receiver::Run(run) => format!("{RUNS}/{run}.json"),
         Receiver::Workflow(name) => format!("{name}.json"),
+        Receiver::Deployment(name) => format!("{name}.{DEPLOYED}"),
     });
     let part = file.with_extension(std::process::id().to_string());
     let mut options = File::options();
     let options = options.write(true).create(true).truncate(true).mode(0o600);
     serde_json::to_writer(io::BufWriter::new(options.open(&part)?), variables)?;
     fs::rename(part, file)
+}
+
+/// Gives a run the variables of another one, unless it has its own.
+///
+/// # Errors
+/// An error of the file system.
+pub fn pass_on(folder: &Path, from: &RunId, to: &RunId) -> io::Result<()> {
+    // Deserialization does not check ids.
+    let is_valid = from.as_str().parse::<RunId>().is_ok();
+    if !is_valid || folder.join(format!("{RUNS}/{to}.json")).exists() {
+        return Ok(());
+    }
+    match read(folder, from) {
+        variables if variables.is_empty() => Ok(()),
+        variables => write(folder, Receiver::Run(to), &variables),
+    }
 }
 
 /// Returns the variables for the steps of a run, without those that only describe the process of the client.
@@ -97,7 +121,8 @@ pub fn read(folder: &Path, run: &RunId) -> BTreeMap<String, String> {
 pub fn content(folder: &Path, run: &RunId) -> Vec<u8> {
     // The id of a run begins with the name of its workflow, and both parts can contain `-`.
     let ends = run.as_str().rmatch_indices('-');
-    let workflows = ends.map(|(end, _)| format!("{}.json", &run.as_str()[..end]));
+    let workflows = ends.map(|(end, _)| &run.as_str()[..end]);
+    let workflows = workflows.flat_map(|it| [format!("{it}.{DEPLOYED}"), format!("{it}.json")]);
     let mut names = std::iter::once(format!("{RUNS}/{run}.json")).chain(workflows);
     let content = names.find_map(|name| fs::read(folder.join(name)).ok());
     content.unwrap_or_default()
@@ -218,6 +243,11 @@ mod tests {
         assert_eq!(rate("a-b-1"), ["1"]);
         assert_eq!(rate("a-b-2"), ["2"]);
         assert!(rate("a-3").is_empty());
+        write(&folder, Receiver::Deployment("a-b"), &variables("3")).unwrap();
+        write(&folder, Receiver::Workflow("a-b"), &variables("4")).unwrap();
+        assert_eq!(rate("a-b-2"), ["3"]);
+        pass_on(&folder, &run("a-b-1"), &run("a-b-2")).unwrap();
+        assert_eq!(rate("a-b-2"), ["1"]);
     }
 
     #[test]

@@ -117,6 +117,7 @@ impl TaskPayload {
                 preemptible: false,
                 priority: 0,
                 checkpoint: None,
+                given: None,
                 metric: None,
                 spread: None,
                 gang: Gang::default(),

@@ -20,6 +20,7 @@ mod image;
 mod notify;
 mod options;
 mod param;
+mod script;
 mod templates;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -358,6 +359,8 @@ impl Step {
 
     fn needs(&self) -> ClusterVersion {
         let of_kind = match &self.kind {
+            _ if self.options.resumes => ClusterVersion::GIVEN_FILES,
+            _ if self.places_values() => ClusterVersion::COMMANDS,
             _ if self
                 .search
                 .as_ref()

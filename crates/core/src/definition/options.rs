@@ -23,13 +23,15 @@ pub struct ProcessOptions {
     pub dynamic: bool,
     /// Its Python processes do not report what they read.
     pub unobserved: bool,
+    /// The program resumes by itself, so each attempt gets the kept files of the one before.
+    pub resumes: bool,
 }
 
 impl ProcessOptions {
     /// The value of each variable.
     pub const ON: &str = "1";
 
-    fn by_variable(&mut self) -> [(&'static str, &mut bool); 6] {
+    fn by_variable(&mut self) -> [(&'static str, &mut bool); 7] {
         [
             ("MESON_READ_ONLY_INPUTS", &mut self.read_only_inputs),
             ("MESON_ONE_LOG", &mut self.one_log),
@@ -37,6 +39,7 @@ impl ProcessOptions {
             ("MESON_COLD", &mut self.cold),
             ("MESON_DYNAMIC_FUNCTION", &mut self.dynamic),
             ("MESON_UNOBSERVED", &mut self.unobserved),
+            ("MESON_RESUMES", &mut self.resumes),
         ]
     }
 

@@ -13,7 +13,7 @@ use super::record::{
 };
 use super::records::RecordsMut;
 use super::state::{self, RecordValidity};
-use super::training::Training;
+use super::training::{SavedFolder, Training};
 use crate::ids::{Attempt, Instance, NodeId};
 use crate::sizing::{MeasuredEnd, Usage};
 use crate::units::{Bytes, Timestamp};
@@ -117,9 +117,10 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
         RunEvent::FilesLeft {
             instance, folder, ..
         } => with_step(records, instance, |step| {
-            let mut files = folder.artifact();
-            files.name = crate::definition::KEPT_FILES.to_owned();
-            step.left = Some(Box::new(files));
+            step.left = Some(folder.kept_files());
+        }),
+        RunEvent::FilesGiven { instance, folder } => with_step(records, instance, |step| {
+            step.given = folder.as_ref().map(SavedFolder::kept_files);
         }),
         RunEvent::ReportWritten { instance, .. } => {
             with_step(records, instance, |step| step.has_report = true)
@@ -443,6 +444,7 @@ fn begin(
         skipped_by: None,
         has_report: false,
         left: None,
+        given: before.as_mut().and_then(|before| before.given.take()),
         reuse: None,
         training,
     };
@@ -588,7 +590,7 @@ fn step(records: &mut dyn RecordsMut, event: &RunEvent) {
                 training.next.clear();
             }
             if state.is_success() {
-                step.failure = None;
+                (step.failure, step.given) = (None, None);
             } else if let Some(failure) = failure {
                 step.failure = Some(Box::new(failure.clone()));
             }

@@ -40,6 +40,7 @@ impl LaunchSpec {
                 add(artifact.clone());
             }
         }
+        self.given.iter().cloned().for_each(add);
         found.into_values().collect()
     }
 }

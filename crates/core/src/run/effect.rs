@@ -122,6 +122,9 @@ pub struct LaunchSpec {
     /// The checkpoint at which the attempt starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
+    /// The kept files of an earlier attempt, with which this one starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given: Option<ArtifactRef>,
     /// The metric with the score, if the step is a trial of a search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metric: Option<String>,

@@ -205,6 +205,11 @@ pub enum RunEvent {
         attempt: Attempt,
         folder: SavedFolder,
     },
+    /// The next attempts start with these kept files of an earlier one. `None`: they start without any.
+    FilesGiven {
+        instance: Instance,
+        folder: Option<SavedFolder>,
+    },
     /// The attempt has written the first version of a report.
     ReportWritten {
         instance: Instance,
@@ -431,6 +436,11 @@ impl RunEvent {
             | Self::StepHeld { .. }
             | Self::SkipRequested { .. } => ClusterVersion::RUN_CONTROL,
             Self::FilesLeft { .. } => ClusterVersion::LEFT_FILES,
+            Self::FilesGiven { .. }
+            | Self::ResultSearched {
+                reuse: Reuse::Files(_),
+                ..
+            } => ClusterVersion::GIVEN_FILES,
             Self::ReportWritten { .. } => ClusterVersion::REPORTS,
             Self::ResultSearched { .. } => ClusterVersion::STORED_RESULTS,
             Self::KillRequested {
@@ -522,6 +532,7 @@ impl RunEvent {
             | Self::AttemptRunning { instance, .. }
             | Self::AttemptUnreachable { instance, .. }
             | Self::FilesLeft { instance, .. }
+            | Self::FilesGiven { instance, .. }
             | Self::ReportWritten { instance, .. }
             | Self::CheckpointSaved { instance, .. }
             | Self::TrialScored { instance, .. }

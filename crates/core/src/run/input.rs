@@ -263,6 +263,9 @@ pub struct Taken {
     pub outputs: Option<BTreeMap<String, Value>>,
     pub training: Option<Box<Training>>,
     pub reads: Option<Box<Reads>>,
+    /// Its kept files, for [`Reuse::Files`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<crate::expression::ArtifactRef>,
 }
 
 impl Taken {
@@ -279,6 +282,7 @@ impl From<Reuse> for Taken {
             outputs: None,
             training: None,
             reads: None,
+            files: None,
         }
     }
 }

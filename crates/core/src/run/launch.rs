@@ -111,6 +111,8 @@ pub fn launch_spec(
             number: it.checkpoints,
             folders: it.folders.clone(),
         }),
+        // They may be half written.
+        given: (record.given.as_deref().cloned()).filter(|_| !record.has_checkpoint()),
         metric: step.search.as_ref().map(|it| it.metric.clone()),
         spread: step.spread,
         gang: step.gang.clone(),
@@ -308,6 +310,30 @@ impl Resolver<'_> {
             .collect()
     }
 
+    /// Adds to `env` the variables through which a shell gets values.
+    fn argv(
+        &self,
+        step: &Step,
+        words: &[Template],
+        env: &mut BTreeMap<String, ResolvedText>,
+    ) -> Result<Vec<ResolvedText>, EvalError> {
+        let mut argv = Vec::new();
+        for (position, word) in words.iter().enumerate() {
+            let text = if step.is_shell_word(position) {
+                let ShellText { text, variables } = self.shell(word)?;
+                env.extend(variables);
+                text
+            } else {
+                self.text(word)?
+            };
+            let is_empty = |it: &Piece| matches!(it, Piece::Text(text) if text.is_empty());
+            if !(step.is_optional_word(position) && text.0.iter().all(is_empty)) {
+                argv.push(text);
+            }
+        }
+        Ok(argv)
+    }
+
     pub(super) fn texts(
         &self,
         templates: &BTreeMap<String, Template>,
@@ -383,7 +409,7 @@ impl Resolver<'_> {
             return Ok(LaunchKind::Docker {
                 image: self.plain(image)?,
                 args: Vec::new(),
-                entrypoint: Some(self.list(&argv)?),
+                entrypoint: Some(self.argv(step, &argv, env)?),
                 mounts: Vec::new(),
             });
         }
@@ -400,7 +426,7 @@ impl Resolver<'_> {
                 env.extend(variables);
                 LaunchKind::Shell(text)
             }
-            StepKind::Command(Command::Argv(argv)) => LaunchKind::Argv(self.list(argv)?),
+            StepKind::Command(Command::Argv(argv)) => LaunchKind::Argv(self.argv(step, argv, env)?),
             StepKind::Command(Command::Function(call)) => LaunchKind::Function(self.list(call)?),
             StepKind::Command(Command::Batches(job)) => LaunchKind::Argv(self.list(&job.argv())?),
             StepKind::Command(Command::Passing) => LaunchKind::Argv(self.list(&PASS_VALUE)?),

@@ -60,6 +60,7 @@ pub mod effect;
 mod effects;
 pub mod event;
 mod failure;
+pub mod flags;
 mod gate;
 pub mod input;
 mod invariants;

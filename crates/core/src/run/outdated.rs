@@ -167,10 +167,7 @@ impl Retry<'_> {
             return Some(format!("cannot reuse step {step}: {problem}"));
         }
         // A checkpoint can be the work of days, so only the user gives it up.
-        let has_checkpoint = |it: &StepRecord| {
-            let training = it.training.as_ref();
-            !it.state.is_success() && training.is_some_and(|it| !it.folders.is_empty())
-        };
+        let has_checkpoint = |it: &StepRecord| !it.state.is_success() && it.has_checkpoint();
         let (&first, why) = (judged.outdated.first_key_value()).filter(|_| self.from.is_none())?;
         let state = State::new(self.plan, self.records);
         let is_lost =

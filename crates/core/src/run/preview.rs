@@ -91,7 +91,6 @@ pub fn of_retry(retry: &Retry<'_>, present: &Present) -> Verdicts {
     for (at, record) in retry.steps(&state) {
         let own = judged.outdated.get(&at.node);
         let own = own.or(judged.implied.get(&at.node));
-        let has_checkpoint = (record.training.as_ref()).is_some_and(|it| !it.folders.is_empty());
         let (fate, reason) = match (own, retry.cause_of_repeat(&judged, at.node)) {
             (_, Some(first)) if first == at.node && Some(first) == retry.from => {
                 (Fate::Runs, ASKED.to_owned())
@@ -100,7 +99,9 @@ pub fn of_retry(retry: &Retry<'_>, present: &Present) -> Verdicts {
             (_, Some(first)) => (Fate::Runs, format!("it follows step {}", name(first))),
             _ if plan.is_cleanup(at.node) => (Fate::Unknown, "it cleans up".to_owned()),
             _ if state.is_done(at) => (Fate::Reused, String::new()),
-            _ if has_checkpoint => (Fate::Resumed, String::new()),
+            _ if record.has_checkpoint() || record.given.is_some() => {
+                (Fate::Resumed, String::new())
+            }
             _ => (Fate::Runs, "it has not succeeded".to_owned()),
         };
         counts.add(name(at.node), fate, reason);
@@ -166,7 +167,7 @@ pub fn of_new_run(plan: &Plan, header: RunHeader, mut earlier: Vec<Earlier>) -> 
                     Fate::Runs,
                     format!("{why}; the cache may have the result of another run"),
                 ),
-                (Reuse::Checkpoint { .. }, _) => (Fate::Resumed, String::new()),
+                (Reuse::Checkpoint { .. } | Reuse::Files(_), _) => (Fate::Resumed, String::new()),
                 (_, true) => (Fate::Reused, "the cache must still have it".to_owned()),
                 _ => (Fate::Reused, String::new()),
             };

@@ -127,6 +127,9 @@ pub struct RunHeader {
     /// If set, the run fails instead of starting. Needs cluster version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Box<Refusal>>,
+    /// Those of its command; see [`Self::flags`]. Needs cluster version 6.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub flags: super::flags::Flags,
 }
 
 /// Why the cluster has not accepted the run of a schedule, a trigger or a backfill.
@@ -173,6 +176,7 @@ impl RunHeader {
             started_by: None,
             max_runs: None,
             refusal: None,
+            flags: BTreeMap::new(),
             breakpoints: Vec::new(),
             dates_children: false,
             signals_before: BTreeMap::new(),
@@ -531,12 +535,20 @@ pub struct StepRecord {
     /// `None`: no attempt has saved a checkpoint or a score.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub training: Option<Box<Training>>,
-    /// The files of the newest attempt, if it has not succeeded. Users can fetch them, but no step gets them.
+    /// The files of the newest attempt, if it has not succeeded. Users can fetch them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left: Option<Box<crate::expression::ArtifactRef>>,
+    /// The files with which its attempts start, unless it has a checkpoint. Needs cluster version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given: Option<Box<crate::expression::ArtifactRef>>,
 }
 
 impl StepRecord {
+    /// Returns whether the next attempt would start at a checkpoint.
+    pub fn has_checkpoint(&self) -> bool {
+        (self.training.as_ref()).is_some_and(|it| !it.folders.is_empty())
+    }
+
     /// Returns when the next attempt starts. `None`: the step does not wait for a retry.
     pub fn retry_at(&self) -> Option<Timestamp> {
         let waits = self.phase == StepPhase::BackOff && self.failure.is_some();

@@ -34,6 +34,8 @@ pub enum Reuse {
     Checkpoint { run: String, number: u32 },
     /// The run of a called workflow continues an earlier one. Needs cluster version 4.
     Called(Origin),
+    /// The step starts with the files that it has kept in this run. Needs cluster version 6.
+    Files(String),
 }
 
 impl ResultKey {
@@ -92,6 +94,7 @@ impl fmt::Display for Reuse {
                 write!(f, "continued from checkpoint {number} of run {run}")
             }
             Self::Called(origin) => write!(f, "continued from run {}", origin.run),
+            Self::Files(run) => write!(f, "continued with its kept files of run {run}"),
             Self::Not(why) => write!(f, "not reused: {why}"),
         }
     }

@@ -41,10 +41,6 @@ pub fn result_key(
 }
 
 /// A `Script` lists its whole project. Only the record of its attempt says which of these files count.
-pub(super) fn is_script(step: &Step) -> bool {
-    step.function == "script"
-}
-
 /// Returns a value without [`ArtifactRef::ORDER`].
 pub(super) fn content_of(value: &Value) -> Value {
     match value {
@@ -121,7 +117,7 @@ impl Resolver<'_> {
         let packages = cache.packages.iter().filter(|_| counts_code);
         let packages = packages.map(|(name, it)| (format!("file {name} (installed)"), it));
         let variables = cache.variables.iter();
-        let found = (files.chain(packages).filter(|_| !is_script(step)))
+        let found = (files.chain(packages).filter(|_| !step.is_script()))
             .chain(variables.map(|(name, it)| (format!("environment variable {name}"), it)))
             .chain(cache.version.iter().map(|it| ("version".to_owned(), it)));
         // Release 0.4 also has entries without a digest.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::definition::Step;
+use crate::definition::{KEPT_FILES, Step};
 use crate::expression::ArtifactRef;
 use crate::search::{Course, Score};
 use crate::units::{Bytes, Timestamp};
@@ -32,6 +32,13 @@ impl SavedFolder {
             bytes: self.bytes,
             directory: true,
         }
+    }
+
+    pub(super) fn kept_files(&self) -> Box<ArtifactRef> {
+        Box::new(ArtifactRef {
+            name: KEPT_FILES.to_owned(),
+            ..self.artifact()
+        })
     }
 }
 

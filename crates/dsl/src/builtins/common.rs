@@ -121,6 +121,7 @@ pub(super) fn step(
         owner: args.string("owner")?.unwrap_or_default().into(),
         options: ProcessOptions {
             dynamic: false,
+            resumes: false,
             read_only_inputs: args.boolean("read_only_inputs")?,
             one_log: args.boolean("one_log")?,
             warm: args.boolean("warm")?,

@@ -151,6 +151,8 @@ pub(super) struct AttemptDetails {
     pub(super) code: meson_core::run::RunCode,
     /// A part of the id of the child run, if the step runs a workflow.
     pub(super) date_of_children: Option<Timestamp>,
+    /// Whether the step calls a workflow that was submitted with this one.
+    pub(super) shares_code: bool,
     /// See [`Shape::follows_pause`](meson_core::matching::Shape::follows_pause).
     pub(super) follows_pause: bool,
     pub(super) backlog: Option<Backlog>,

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use meson_core::ids::RunId;
 use meson_core::run::RunHeader;
 use meson_core::version::ClusterVersion;
+use meson_protocol::shell;
 
 use super::messages::{ActorMissing, RunCreated};
 use super::{ActorLeader, ActorNode};
@@ -34,12 +35,23 @@ pub(crate) async fn submit(node: &ActorNode, submission: Submission) -> Result<R
 
 async fn create(node: &ActorNode, submission: Submission) -> Result<RunId, EngineError> {
     let (is_generated, generation) = (submission.id.is_none(), submission.generation);
-    let is_replacement = submission.is_replacement;
+    let (is_replacement, variables_of) =
+        (submission.is_replacement, submission.variables_of.clone());
     let mut run = NewRun::check(node, submission).await?;
     run.find_references(node).await?;
     run.learn(node).await;
     for _ in 0..ID_ATTEMPTS {
         run.place(node).await?;
+        if let Some((folder, from)) = node.options().shells.clone().zip(variables_of.clone()) {
+            let to = run.header.id.clone();
+            let passed = meson_consensus::blocking(move || shell::pass_on(&folder, &from, &to));
+            if let Ok(Err(error)) = passed.await {
+                return Err(EngineError::Unavailable {
+                    action: CreateRun::ACTION,
+                    reason: format!("cannot write the variables for its steps: {error}"),
+                });
+            }
+        }
         match commit(node, &run, generation, is_replacement).await {
             Err(error) if error.code() == "run_exists" && is_generated => run.draw_id(node)?,
             created => return created.map(|()| run.header.id),
@@ -87,6 +99,9 @@ impl ShardCall<ActorLeader> for CreateRun {
             .await?;
         let version = version_of(&leader.shard).await?;
         // The user has not asked for these fields, so they must not prevent the run.
+        if version < ClusterVersion::COMMANDS {
+            self.header.flags.clear();
+        }
         if version < ClusterVersion::FROM_RUN {
             self.header.code.clear();
         }

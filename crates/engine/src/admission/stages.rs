@@ -85,6 +85,7 @@ impl NewRun {
             scheduled_at: new.scheduled_at,
             started_by: new.started_by,
             refusal: new.refusal,
+            flags: meson_core::run::flags::of(definition),
             // Runs that are not of a registered workflow start at once.
             max_runs: new.version.and(definition.automation.max_runs),
             breakpoints: breakpoints(&plan, &new.pause_before)?,

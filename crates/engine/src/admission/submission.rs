@@ -43,6 +43,8 @@ pub(crate) struct Submission {
     pub(crate) code: RunCode,
     /// Set if the run only records that the cluster has refused this submission.
     pub(crate) refusal: Option<Box<Refusal>>,
+    /// The run whose [variables](meson_protocol::shell) it gets.
+    pub(crate) variables_of: Option<RunId>,
 }
 
 impl Submission {
@@ -66,6 +68,7 @@ impl Submission {
             from: None,
             code: RunCode::new(),
             refusal: None,
+            variables_of: None,
         }
     }
 }

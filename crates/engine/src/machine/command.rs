@@ -232,6 +232,7 @@ impl Command {
     /// a command.
     pub(crate) fn needs(&self) -> ClusterVersion {
         match self {
+            Self::CreateRun { header, .. } if !header.flags.is_empty() => ClusterVersion::COMMANDS,
             Self::CreateRun { header, .. } if header.refusal.is_some() => ClusterVersion::REFUSED_RUNS,
             Self::CreateRun { header, .. } if header.needs_observed_reads() => ClusterVersion::OBSERVED_READS,
             Self::CreateRun { generation: Some(_), .. } => ClusterVersion::RESHAPING,

@@ -56,7 +56,7 @@ impl Reader {
             } => Some((instance, attempt, ())),
             RunEvent::ResultSearched {
                 instance,
-                reuse: Reuse::From(_) | Reuse::Checkpoint { .. },
+                reuse: Reuse::From(_) | Reuse::Checkpoint { .. } | Reuse::Files(_),
             } => Some((instance, Attempt(0), ())),
             _ => None,
         })?;

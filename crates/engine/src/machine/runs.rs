@@ -140,6 +140,7 @@ fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
         dates_children: _,
         signals_before: _,
         refusal: _,
+        flags: _,
     } = stored;
     *id == again.id
         && *workflow == again.workflow

@@ -54,6 +54,7 @@ pub(super) fn header(id: &str, at: u64) -> Box<RunHeader> {
         from: None,
         code: BTreeMap::new(),
         refusal: None,
+        flags: BTreeMap::new(),
     })
 }
 

@@ -290,6 +290,14 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             Some(*attempt),
             "stored the files that it has written".to_owned(),
         ),
+        RunEvent::FilesGiven { folder, .. } => (
+            "files_given",
+            None,
+            match folder {
+                Some(_) => "will start with the files of an earlier attempt".to_owned(),
+                None => "will start without the files of earlier attempts".to_owned(),
+            },
+        ),
         RunEvent::ReportWritten { attempt, .. } => (
             "report_written",
             Some(*attempt),

@@ -107,6 +107,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
         workflow,
         state: STUCK.to_owned(),
         params,
+        flags: Default::default(),
         owner,
         created_at: created_at.to_rfc3339(),
         started_at: Some(created_at.to_rfc3339()),

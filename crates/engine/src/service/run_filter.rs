@@ -143,9 +143,8 @@ fn context(condition: &Filter, run: &RunInfo, now: Timestamp) -> Value {
                     })
                 };
                 let params = header.params.iter().filter(|(name, _)| is_read(name));
-                params
-                    .map(|(name, value)| (name.clone(), value.clone()))
-                    .collect()
+                let params = params.map(|(name, value)| (name.clone(), value.clone()));
+                params.chain(header.flags()).collect()
             }
             "started_at" => json!(header.started_at(status).map(Timestamp::to_rfc3339)),
             "finished_at" => json!(status.finished_at.map(Timestamp::to_rfc3339)),

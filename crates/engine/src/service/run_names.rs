@@ -36,6 +36,7 @@ impl Engine {
         let FindRun {
             name,
             workflow,
+            script,
             partial,
         } = query;
         let refuse = |reason, remedy: &str| EngineError::BadInput {
@@ -65,7 +66,13 @@ impl Engine {
                 json!(token),
                 String::from_iter(only)
             );
-            ids = self.search(condition, 1, &mut missing).await?;
+            if let Some(script) = script {
+                let same = format!("{condition} && {}", script_condition(script));
+                ids = self.search(same, 1, &mut missing).await?;
+            }
+            if ids.is_empty() {
+                ids = self.search(condition, 1, &mut missing).await?;
+            }
         } else if let Some(condition) = short_id_condition(name) {
             ids.splice(..0, self.search(condition, NAMED, &mut missing).await?);
         }
@@ -182,4 +189,17 @@ fn short_id_condition(name: &str) -> Option<String> {
     Some(format!(
         "id.contains('{name}') && id.matches('{start}{name}[^-]{{{rest},}}$')"
     ))
+}
+
+/// Returns a condition for the runs whose command has a word, or a path that ends with it.
+fn script_condition(script: &str) -> String {
+    let letters = script.chars().map(|it| match it.is_alphanumeric() {
+        true => it.to_string(),
+        false => format!("\\x{{{:x}}}", u32::from(it)),
+    });
+    let pattern = format!("(^|[ /'])(?:{})([ ';]|$)", String::from_iter(letters));
+    format!(
+        "'command' in tags && tags.command.matches({})",
+        json!(pattern)
+    )
 }

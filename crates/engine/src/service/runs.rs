@@ -102,6 +102,7 @@ impl Engine {
             repeat,
             reuse,
             code,
+            variables_of,
         } = request;
         check_tags(&tags)?;
         if force && from.is_some() {
@@ -157,6 +158,7 @@ impl Engine {
             pause_before,
             from,
             code,
+            variables_of,
             ..Submission::new(definition)
         })
     }

@@ -403,6 +403,7 @@ impl Engine {
             tags,
             key,
             pause_before,
+            variables_of,
         } = request;
         check_tags(&tags)?;
         let (detail, owner) = tokio::try_join!(
@@ -429,6 +430,7 @@ impl Engine {
             version: Some(version.version),
             started_by: submitter.token,
             pause_before,
+            variables_of,
             ..Submission::new(definition)
         };
         let id = submit::submit(&self.node, submission).await?;

@@ -65,6 +65,9 @@ pub struct SubmitRun {
     /// Ignored above 64 KiB.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub code: BTreeMap<String, StepCode>,
+    /// With `mesond dev`: the steps get the environment variables of this run. Needs cluster version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variables_of: Option<RunId>,
 }
 
 impl SubmitRun {
@@ -85,8 +88,21 @@ impl SubmitRun {
             repeat: Vec::new(),
             reuse: Vec::new(),
             code: BTreeMap::new(),
+            variables_of: None,
         }
     }
+}
+
+/// `POST /v1/runs/{id}/again`: starts a new run with the definition, the files, the tags and the variables of this one.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RepeatRun {
+    /// A parameter without a value gets its default.
+    #[serde(default)]
+    pub params: BTreeMap<String, Value>,
+    /// Run steps even if their artifacts exist.
+    #[serde(default)]
+    pub force: bool,
 }
 
 /// The response to [`SubmitRun`]. The run is committed.
@@ -103,6 +119,8 @@ pub struct FindRun {
     pub name: String,
     /// Limits `last` to the runs of this workflow.
     pub workflow: Option<String>,
+    /// For `last`: prefer the runs whose command has this word, like `train.py`.
+    pub script: Option<String>,
     /// Leave out shards that cannot be reached, and name them in `missing`. Otherwise they are an error. Do not change a run that was found so.
     #[serde(default)]
     pub partial: bool,

@@ -98,6 +98,9 @@ impl Transition<'_> {
                 attempt,
                 folder: folder.clone(),
             });
+            if self.resumes(instance) {
+                self.give_files(instance, Some(folder.clone()));
+            }
         }
     }
 
@@ -348,14 +351,19 @@ impl Transition<'_> {
         let message = truncate(&failure.message, Failure::MAX_MESSAGE_BYTES).to_owned();
         let failure = self.check_memory_limit(instance, record, Failure { message, ..failure });
         let failures = record.failures[failure.class as usize];
+        let retries = self.plan.step(instance.node).map_or(0, |step| step.retries);
+        // Any other step would need the same time again.
+        let continues = failure.class == FailureClass::Timeout && self.resumes(instance);
         let budget = match failure.class {
-            FailureClass::Step => self.plan.step(instance.node).map_or(0, |step| step.retries),
+            FailureClass::Step => retries,
             FailureClass::Infrastructure => u32::from(limits::INFRASTRUCTURE_RETRIES),
             FailureClass::OutOfMemory => u32::from(limits::MEMORY_RETRIES),
+            FailureClass::Timeout if continues => retries,
             FailureClass::Timeout => 0,
         };
         let is_allowed = u32::from(failures) < budget || failure.is_free();
-        let again = failure.retryable && is_allowed && self.state().is_needed(instance);
+        let again =
+            (failure.retryable || continues) && is_allowed && self.state().is_needed(instance);
         if again || given_up.is_some() {
             // An attempt with a checkpoint has made progress, so the pause does not grow.
             let saved_at = record.training.as_ref().and_then(|it| it.saved_at);

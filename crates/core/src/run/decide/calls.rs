@@ -55,14 +55,7 @@ impl Transition<'_> {
             Request::Raise(exception) if exception.len() <= limits::EXCEPTION_BYTES => {
                 self.note_cause(instance, attempt, Cause::Exception(exception.clone()));
             }
-            Request::Warn(text) => {
-                let text = truncate(text, limits::REASON_BYTES).replace(char::is_control, " ");
-                let others = journal.warnings.iter().filter(|it| !doubts::is_doubt(it));
-                let has_room = others.count() < limits::WARNINGS && !doubts::is_doubt(&text);
-                if has_room && !journal.warnings.contains(&text) {
-                    self.change(instance, Change::Warned(text));
-                }
-            }
+            Request::Warn(text) => self.warn(instance, text),
             _ if self.plan.function().as_ref() != Some(instance) => {
                 return Err(refused("only a dynamic workflow can call steps"));
             }
@@ -110,6 +103,17 @@ impl Transition<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Adds a warning to the run, unless it has this one or too many.
+    pub(super) fn warn(&mut self, instance: &Instance, text: &str) {
+        let text = truncate(text, limits::REASON_BYTES).replace(char::is_control, " ");
+        let known = journal(&self.records).warnings;
+        let others = known.iter().filter(|it| !doubts::is_doubt(it));
+        let has_room = others.count() < limits::WARNINGS && !doubts::is_doubt(&text);
+        if has_room && !known.contains(&text) {
+            self.change(instance, Change::Warned(text));
+        }
     }
 
     /// Warns that the work of a step is kept, and may be wrong.

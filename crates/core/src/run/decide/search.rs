@@ -153,7 +153,12 @@ impl Transition<'_> {
     /// Carries out a [`Builtin::BestTrial`](crate::definition::Builtin::BestTrial).
     pub(super) fn return_best_trial(&mut self, instance: &Instance, step: &Step) {
         match self.best_trial(instance, step) {
-            Ok(outputs) => self.end_step(instance, StepState::Succeeded, None, outputs),
+            Ok(outputs) => {
+                if let Some(warning) = outputs.get("scores").and_then(equal_scores) {
+                    self.warn(instance, &warning);
+                }
+                self.end_step(instance, StepState::Succeeded, None, outputs);
+            }
             Err(message) => self.end_step(
                 instance,
                 StepState::Failed,
@@ -213,4 +218,18 @@ impl Transition<'_> {
         }
         Ok(outputs)
     }
+}
+
+/// Returns a warning if several trials have scores, and these do not differ.
+fn equal_scores(scores: &Value) -> Option<String> {
+    let scores = Vec::from_iter(scores.as_array()?.iter().filter(|it| !it.is_null()));
+    let [first, _, ..] = scores[..] else {
+        return None;
+    };
+    scores.iter().all(|it| *it == first).then(|| {
+        format!(
+            "{} trials have the same score, {first}, so none is better; check that their values reach the code",
+            scores.len()
+        )
+    })
 }

@@ -34,6 +34,9 @@ impl Transition<'_> {
                 folders,
             });
         }
+        if let Some(files) = &taken.files {
+            self.give_files(instance, Some(SavedFolder::of(files)));
+        }
         // Clients rank the trials of a search by these two states.
         let is_trial = self
             .plan

@@ -68,17 +68,29 @@ impl Transition<'_> {
         }
     }
 
-    /// Discards the checkpoint of a step that a retry starts from its beginning.
+    pub(super) fn resumes(&self, instance: &Instance) -> bool {
+        (self.plan.step(instance.node)).is_some_and(|it| it.options.resumes)
+    }
+
+    pub(super) fn give_files(&mut self, instance: &Instance, folder: Option<SavedFolder>) {
+        let instance = instance.clone();
+        self.emit(RunEvent::FilesGiven { instance, folder });
+    }
+
+    /// Discards the checkpoint and the given files of a step that a retry starts from its beginning.
     pub(super) fn reset_training(&mut self, instance: &Instance) {
-        let has_any = self
-            .step_record(instance)
-            .is_some_and(|it| it.training.is_some());
-        if has_any
-            && self
-                .state()
-                .step(instance)
-                .is_none_or(|it| matches!(it.state, StepState::Succeeded | StepState::Memoized))
-        {
+        let record = self.step_record(instance);
+        let Some(record) = record.filter(|it| it.training.is_some() || it.given.is_some()) else {
+            return;
+        };
+        let starts_anew = self
+            .state()
+            .step(instance)
+            .is_none_or(|it| matches!(it.state, StepState::Succeeded | StepState::Memoized));
+        if starts_anew && record.given.is_some() {
+            self.give_files(instance, None);
+        }
+        if starts_anew && record.training.is_some() {
             let instance = instance.clone();
             self.emit(RunEvent::TrainingReset { instance });
         }

@@ -12,7 +12,7 @@ use crate::run::plan::Plan;
 use crate::run::reads::Reads;
 use crate::run::record::RunHeader;
 use crate::run::result::{differing, digest};
-use crate::run::reuse::{content_of, is_script};
+use crate::run::reuse::content_of;
 
 /// What a cached result depends on besides its key. Needs cluster version 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ impl Cached {
             files: cache
                 .files
                 .keys()
-                .filter(|_| !is_script(step))
+                .filter(|_| !step.is_script())
                 .cloned()
                 .collect(),
             header: header.clone(),

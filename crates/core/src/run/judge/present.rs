@@ -11,7 +11,7 @@ use crate::run::name_key::{NameKey, Search};
 use crate::run::reads::{Paths, Reads};
 
 /// Clients add these to a bundle for Meson itself.
-const OWN: [&str; 2] = [".meson-calls/", ".meson-path"];
+const OWN: [&str; 3] = [".meson-calls/", ".meson-path", ".meson-unsent"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use super::calls::{Calls, released};
 use super::effects::{Effects, Side};
 use super::key::{Key, code_of, has_only_functions, iteration};
 use super::roles::{has_effects, takes_over};
-use crate::definition::{Step, StepKind};
+use crate::definition::{KEPT_FILES, Step, StepKind};
+use crate::expression::ArtifactRef;
 use crate::ids::{Instance, NodeId, TaskId};
 use crate::run::input::Taken;
 use crate::run::judge::{
@@ -209,7 +212,7 @@ impl Earlier {
         } else if !is_finished {
             self.effects.added.insert(new.at.clone());
         }
-        let mut called = None;
+        let (mut called, fits) = (None, changes.shape.is_empty());
         let (mut taken, doubts) = match (&old.plan.step(at.node)?.kind, &step.kind) {
             (StepKind::Workflow { .. }, _) if wish == Wish::Repeat => refused(ASKED),
             (StepKind::Workflow { definition, .. }, StepKind::Workflow { .. }) => {
@@ -226,6 +229,20 @@ impl Earlier {
                 self.checkpoint(old, &record, as_result, verdict)
             }
         };
+        if let Reuse::Not(why) = &mut taken.reuse
+            && let Some(files) = self.kept_files(at, &record, new).filter(|_| fits)
+        {
+            match wish {
+                Wish::KeepCheckpoint | Wish::Reuse => {
+                    taken = Reuse::Files(self.header.id.to_string()).into();
+                    taken.files = Some(files);
+                }
+                Wish::None if !is_finished => {
+                    why.push_str("; if it resumes by itself, use --keep-checkpoints");
+                }
+                Wish::None | Wish::Repeat => {}
+            }
+        }
         taken.reads = reads.map(Box::new);
         let task = TaskId {
             run: self.header.id.clone(),
@@ -347,21 +364,33 @@ impl Earlier {
         if wish != Wish::Reuse && !self.replaces_cache && [old, new].iter().any(is_cached) {
             return refused("the cache does not have its result");
         }
-        let outputs = match self
-            .records
-            .get(&RecordKey::Outputs(old.at.clone()))
-            .as_deref()
-        {
-            Some(Record::Outputs(outputs)) => outputs.clone(),
-            _ => BTreeMap::new(),
-        };
         let taken = Taken {
             reuse: Reuse::From(self.header.id.to_string()),
-            outputs: Some(outputs),
+            outputs: Some(self.outputs(old.at)),
             training: record.training.clone(),
             reads: None,
+            files: None,
         };
         (taken, doubts)
+    }
+
+    fn outputs(&self, at: &Instance) -> BTreeMap<String, Value> {
+        match self.records.get(&RecordKey::Outputs(at.clone())).as_deref() {
+            Some(Record::Outputs(outputs)) => outputs.clone(),
+            _ => BTreeMap::new(),
+        }
+    }
+
+    /// Returns the files from which a program may resume by itself.
+    fn kept_files(&self, at: &Instance, record: &StepRecord, new: Side<'_>) -> Option<ArtifactRef> {
+        if !has_result(record) {
+            let files = record.left.as_deref().or(record.given.as_deref());
+            return files.filter(|_| !record.has_checkpoint()).cloned();
+        }
+        // In a chain, the user means the training. A finished script before it must not find its old results.
+        new.plan.definition().only_script()?;
+        let is_script = new.plan.step(new.at.node)?.is_script();
+        ArtifactRef::from_value(self.outputs(at).get(KEPT_FILES)?).filter(|_| is_script)
     }
 
     /// A trial that its search has stopped has a result too: its score.

@@ -19,6 +19,9 @@ pub struct RunView {
     /// crashes repeatedly.
     pub state: String,
     pub params: BTreeMap<String, Value>,
+    /// The flags of its command, if it has one script and no parameters. Filters find them in `params`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub flags: BTreeMap<String, Value>,
     pub owner: Owner,
     /// RFC 3339. When the run was accepted.
     #[serde(default)]

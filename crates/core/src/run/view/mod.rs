@@ -62,6 +62,7 @@ pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
         workflow: header.workflow.clone(),
         state: header.state_name(&status).to_owned(),
         params: header.params.to_map(),
+        flags: header.flags(),
         owner: header.owner.clone(),
         created_at: header.created_at.to_rfc3339(),
         started_at: header.started_at(&status).map(|at| at.to_rfc3339()),

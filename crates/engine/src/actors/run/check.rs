@@ -140,6 +140,7 @@ impl ParentRun for Asker {
             },
             force: false,
             from: None,
+            shares_code: false,
             code: BTreeMap::new(),
             date_of_children: None,
             follows_pause: false,

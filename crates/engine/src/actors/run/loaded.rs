@@ -380,6 +380,7 @@ impl LoadedRun {
                 Some(Reuse::Called(origin)) => Some(Box::new(origin.clone())),
                 _ => None,
             },
+            shares_code,
             code: if shares_code {
                 self.header.code.clone()
             } else {

@@ -175,6 +175,7 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
                 code: details.code,
                 owner: Some(spec.owner),
                 parent: Some(seed.task.clone()),
+                variables_of: details.shares_code.then(|| seed.task.run.clone()),
                 ..Submission::new(*definition)
             };
             Some((earlier.unwrap_or(run), submission))

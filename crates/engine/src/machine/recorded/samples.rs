@@ -70,6 +70,7 @@ pub(super) fn samples() -> Vec<Command> {
             from: None,
             code: BTreeMap::new(),
             refusal: None,
+            flags: BTreeMap::new(),
         })
     };
     let create = |id: &str| Command::CreateRun {
@@ -127,6 +128,7 @@ pub(super) fn samples() -> Vec<Command> {
     };
     let refused = |id: &str| Command::CreateRun {
         header: Box::new(RunHeader {
+            flags: [("lr".to_owned(), "0.1".to_owned())].into(),
             refusal: Some(Box::new(meson_core::run::record::Refusal {
                 reason: "secret \"db\" does not exist".to_owned(),
                 is_final: true,
@@ -789,6 +791,13 @@ fn continuation() -> Vec<RunEvent> {
                 extent: meson_core::run::reads::Extent::Partial,
                 ..Reads::unknown()
             })),
+        },
+        RunEvent::FilesGiven {
+            instance: second.clone(),
+            folder: Some(SavedFolder {
+                hash: "5".repeat(64),
+                bytes: units::Bytes(2_048),
+            }),
         },
         RunEvent::FilesLeft {
             instance: second.clone(),
