@@ -117,7 +117,9 @@ pub(super) async fn provide(
         // Other paths and links lead to the cache.
         if artifact.directory && !is_kept && path.starts_with(&folder) && !folder.is_symlink() {
             file_order::restore(&payload.spec, &artifact, path.clone()).await?;
-            if name == KEPT_FILES && !payload.spec.inputs.contains_key(workdir::EARLIER_FILES) {
+            let is_applied = payload.spec.inputs.contains_key(workdir::EARLIER_FILES)
+                || payload.spec.given.as_ref() == Some(&artifact);
+            if name == KEPT_FILES && !is_applied {
                 let _ = fs::remove_file(path.join(KEPT_CHANGES));
             }
         }

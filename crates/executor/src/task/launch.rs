@@ -52,7 +52,7 @@ pub(super) async fn run(
     };
     let mut program = plan(context, spec, artifacts, attempt.layout)?;
     program.env.extend(environment::of_cluster(attempt.payload));
-    if let Some(folder) = attempt.workdir.in_place.get() {
+    if let Some(folder) = attempt.workdir.in_place() {
         program.directory.clone_from(folder);
     }
     program.secrets.clone_from(secrets.variables());

@@ -137,6 +137,9 @@ pub async fn run(
         let outcome = Box::pin(check::run(&payload, &mut stop, &events)).await;
         return events.ended(outcome).await;
     }
+    if workdir::runs_in_place(&payload.spec) {
+        (payload.bundle, payload.spec.given) = (None, None);
+    }
     if context.settings.shells.is_some() && !context.settings.is_job {
         // The names of the agents of `mesond dev` are not host names.
         payload.spec.hosts.fill("127.0.0.1".to_owned());
@@ -329,6 +332,9 @@ impl Attempt<'_> {
             && let Some(failure) = &mut result.failure
         {
             failure.message = secrets.masker().mask(&failure.message);
+        }
+        if matches!(outcome, Outcome::Completed(_)) {
+            Box::pin(self.workdir.warn_about_differences(self, &secrets)).await;
         }
         if self.workdir.keeps() {
             Box::pin(salvage::store(self, &outcome, &secrets.masker(), stop)).await;

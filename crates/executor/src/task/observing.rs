@@ -78,7 +78,8 @@ pub(super) async fn setting(attempt: &Attempt<'_>) -> Setting {
     }
     Setting {
         is_python: is_python(spec),
-        is_partial: has_checkpoint || spec.hosts.len() > 1,
+        is_partial: has_checkpoint || spec.given.is_some() || spec.hosts.len() > 1,
+        is_in_place: attempt.workdir.in_place().is_some(),
         started_at: Timestamp(since.as_millis() as u64),
         shell: shell.filter(|_| !is_container),
         has_outside,
@@ -106,7 +107,7 @@ pub(super) async fn reads(
         true => read(),
         false => blocking(read).await.ok()?,
     };
-    if attempt.workdir.in_place.get().is_some() {
+    if attempt.workdir.forbids_reuse() {
         reads.add_unlisted_data();
     }
     // The key of the step has these.

@@ -150,10 +150,7 @@ pub(super) async fn download(
         let opened = blocking(move || shared.open_to_group()).await?;
         opened.map_err(|error| no_folder(layout.root(), &error))?;
     }
-    attempt
-        .workdir
-        .prepare(attempt, artifacts, &secrets.masker())
-        .await?;
+    attempt.workdir.prepare(attempt, artifacts, secrets).await?;
     observing::begin(attempt, is_unpacked).await?;
     Ok(provided)
 }

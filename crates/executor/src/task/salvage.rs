@@ -1,5 +1,6 @@
 //! Stores the files of a script that ends without a success.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meson_core::definition::KEPT_FILES;
@@ -25,13 +26,15 @@ pub(super) async fn store(
     masker: &Masker,
     stop: &mut StopSignal,
 ) {
+    let resumes = attempt.payload.spec.options.resumes
+        && !attempt.workdir.has_checkpoint.load(Ordering::Relaxed);
     let is_stopped = match outcome {
         Outcome::Killed(_) => true,
         Outcome::Completed(it)
             if it
                 .failure
                 .as_ref()
-                .is_some_and(|it| it.class != FailureClass::Infrastructure) =>
+                .is_some_and(|it| resumes || it.class != FailureClass::Infrastructure) =>
         {
             false
         }
@@ -44,7 +47,7 @@ pub(super) async fn store(
         return;
     }
     let stored = tokio::select! {
-        stored = upload(attempt, masker, is_stopped) => stored,
+        stored = upload(attempt, masker, is_stopped, resumes) => stored,
         () = deadline(stop, is_stopped) => Err("the time for their upload is over".to_owned()),
     };
     if let Err(cause) = stored {
@@ -69,13 +72,18 @@ async fn deadline(stop: &mut StopSignal, is_stopped: bool) {
     }
 }
 
-async fn upload(attempt: &Attempt<'_>, masker: &Masker, is_stopped: bool) -> Result<(), String> {
+async fn upload(
+    attempt: &Attempt<'_>,
+    masker: &Masker,
+    is_stopped: bool,
+    resumes: bool,
+) -> Result<(), String> {
     let mut request = SaveTraining::default();
     if is_stopped {
         let state = timeout(ASK_WITHIN, tell(attempt.coordinators, &request)).await;
         let state = state.map_err(|_| "no coordinator answers".to_owned())??;
-        // After a preemption, another attempt continues. A stopped trial keeps its checkpoint.
-        if !state.is_current || state.is_wanted || state.is_paused {
+        // After a preemption, another attempt continues at the checkpoint. A stopped trial keeps its checkpoint.
+        if !state.is_current || (state.is_wanted && !resumes) || state.is_paused {
             return Ok(());
         }
     }

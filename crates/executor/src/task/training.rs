@@ -302,9 +302,17 @@ impl<'a> Training<'a> {
     }
 
     /// Stops the step at its first checkpoint after Slurm's warning. Without one, it may use all of its time.
+    /// A step that resumes by itself stops between two saves, so that there is time to store its files.
     async fn stop_before_end_of_job(&self) -> Infallible {
         self.attempt.context.ends_soon.cancelled().await;
-        if !self.has_ended.is_cancelled() && self.give_notice(None).await {
+        if self.attempt.payload.spec.options.resumes && !self.has_checkpoint.load(Ordering::Relaxed)
+        {
+            let _ = timeout(NOTICE_TIME / 2, self.attempt.workdir.await_quiet()).await;
+            if !self.has_ended.is_cancelled() {
+                self.has_notice.store(true, Ordering::Relaxed);
+                self.stop.send_replace(Some(PAUSE_GRACE.into()));
+            }
+        } else if !self.has_ended.is_cancelled() && self.give_notice(None).await {
             self.has_saved_after_notice.cancelled().await;
             self.stop.send_replace(Some(DEFAULT_GRACE.into()));
         }

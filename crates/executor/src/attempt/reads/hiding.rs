@@ -139,6 +139,7 @@ mod tests {
             let setting = Setting {
                 is_python: true,
                 is_partial: false,
+                is_in_place: false,
                 started_at: Timestamp(0),
                 shell: None,
                 has_outside: true,

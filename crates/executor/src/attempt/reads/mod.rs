@@ -18,6 +18,7 @@ use meson_core::units::Timestamp;
 
 pub use self::arguments::Named;
 pub use self::opened::Watcher;
+pub use self::python::Misses;
 use self::python::{Entries, Report};
 use super::layout::Layout;
 
@@ -28,6 +29,8 @@ pub struct Setting {
     pub is_python: bool,
     /// Whether other processes have a part in the result: earlier attempts by a checkpoint, or the other tasks of a gang.
     pub is_partial: bool,
+    /// Whether it runs in a folder of the user, whose files are then outside files.
+    pub is_in_place: bool,
     pub started_at: Timestamp,
     /// The id of the user's shell. `None`: the step does not get its variables.
     pub shell: Option<String>,
@@ -79,6 +82,11 @@ impl Observation {
         is_outdated
     }
 
+    /// Returns what the Python processes of a script have lacked, up to the last [`Self::reads`].
+    pub fn misses(&self) -> Misses {
+        self.entries.misses()
+    }
+
     /// Returns the record up to now.
     pub fn reads(&mut self, layout: &Layout, setting: &Setting, work: Work) -> Reads {
         let report = match work {
@@ -94,6 +102,11 @@ impl Observation {
         }
         if setting.is_partial {
             reads.files = Paths::all();
+        }
+        // Nothing else would notice an edit of its code.
+        let sees_code = setting.is_python && report.has_begun && setting.has_outside;
+        if setting.is_in_place && (!sees_code || setting.is_partial) {
+            reads.add_unlisted_data();
         }
         if let Some(key) = setting.key.as_ref().filter(|_| setting.has_outside) {
             let is_whole = setting.is_python && report.is_whole() && !setting.is_partial;

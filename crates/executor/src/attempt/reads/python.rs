@@ -23,7 +23,33 @@ pub(super) struct Entries {
     has_gap: bool,
 }
 
+/// Where a script has met the limits of its copy. The paths start at the working directory, and may be secrets.
+#[derive(Debug, Default)]
+pub struct Misses {
+    pub missed: Vec<String>,
+    pub listed: Vec<String>,
+    pub written_above: Vec<String>,
+    /// Whether it has missed a path that it has written with `..`.
+    pub has_looked_above: bool,
+    pub has_used_other_copy: bool,
+}
+
 impl Entries {
+    pub(super) fn misses(&self) -> Misses {
+        let (mut misses, text) = (Misses::default(), String::from_utf8_lossy(&self.bytes));
+        for (kind, path) in text.split('\0').filter_map(|it| it.split_at_checked(1)) {
+            match kind {
+                "m" => misses.missed.push(path.to_owned()),
+                "L" => misses.listed.push(path.to_owned()),
+                "o" => misses.written_above.push(path.to_owned()),
+                "u" => misses.has_looked_above = true,
+                "c" => misses.has_used_other_copy = true,
+                _ => {}
+            }
+        }
+        misses
+    }
+
     pub(super) fn is_current(&self, file: &Path) -> bool {
         let length = self.bytes.len() as u64;
         file.metadata().is_ok_and(|it| it.len() == length)
@@ -203,7 +229,9 @@ impl Report {
             let is_late = |it: &Stamp| it.changed_at > Some(setting.started_at);
             let (is_late, is_read) = (stamp.as_ref().is_some_and(is_late), read.contains(path));
             // Python passes a path to native code after it has opened or probed it.
-            let is_seen = self.databases.contains_key(path) || (is_read && !self.has_unseen);
+            // In place, it is more likely that the user has edited it.
+            let is_foreign = is_read && (!self.has_unseen || setting.is_in_place);
+            let is_seen = self.databases.contains_key(path) || is_foreign;
             if is_late && !is_seen && Path::new(path).is_file() {
                 self.changed.insert(path.to_owned());
             }

@@ -106,6 +106,28 @@ impl Earlier {
         Ok(Self { order, layers })
     }
 
+    /// Returns the changes of an earlier attempt of the same step.
+    pub(super) fn of_itself(
+        spec: &LaunchSpec,
+        local: &LocalArtifacts,
+    ) -> Result<Self, TaskFailure> {
+        let (mut own, mut rest) = (Self::default(), spec.clone());
+        if let Some(files) = rest.given.take() {
+            own.order.scripts.push(Script {
+                step: spec.task.step.clone(),
+                after: 0,
+                loops: Vec::new(),
+            });
+            own.layers.push(Layer {
+                script: 0,
+                iteration: Vec::new(),
+                folder: local.path(&files)?.to_owned(),
+                is_spare: !rest.artifacts().iter().any(|it| it.digest == files.digest),
+            });
+        }
+        Ok(own)
+    }
+
     fn precedes(&self, first: usize, second: usize) -> bool {
         let [a, b] = [first, second].map(|it| &self.layers[it]);
         let [of_a, of_b] = [a, b].map(|it| &self.order.scripts[it.script]);

@@ -15,6 +15,25 @@ use crate::failure::TaskFailure;
 use crate::setup::storage::{blocking, now};
 use crate::task::Attempt;
 
+/// Adds the kept files of an earlier attempt. The `linked` data stays as it is.
+pub(super) async fn give_back(
+    attempt: &Attempt<'_>,
+    local: &LocalArtifacts,
+    linked: Vec<PathBuf>,
+    masker: &Masker,
+) -> Result<(), TaskFailure> {
+    let (spec, log) = (&attempt.payload.spec, &attempt.logs.stderr);
+    let (layout, earlier) = (
+        attempt.layout.of_step(spec),
+        Earlier::of_itself(spec, local)?,
+    );
+    log.note("starting with the kept files of an earlier attempt, which may be half written");
+    let applied = blocking(move || earlier.apply(&layout, &linked, &[], now()));
+    let notes = applied.await?.map_err(failure)?;
+    notes.iter().for_each(|it| log.note(&masker.mask(it)));
+    Ok(())
+}
+
 /// Returns the data that stays elsewhere, with its paths on the agent.
 pub(super) async fn fill(
     attempt: &Attempt<'_>,

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use meson_artifacts::Links;
 use nix::sys::statvfs::statvfs;
@@ -17,6 +18,10 @@ use crate::failure::TaskFailure;
 use crate::setup::storage::blocking;
 use crate::task::Attempt;
 use crate::task::retention::remove_old;
+
+/// A log grows by less than these bytes in this time.
+const LOG_BYTES: u64 = 16 << 10;
+const QUIET_FOR: Duration = Duration::from_millis(250);
 
 /// How the directory differs from its start.
 #[derive(Default)]
@@ -74,7 +79,7 @@ impl Workdir {
     pub(in crate::task) async fn make_room(&self, attempt: &Attempt<'_>) -> Option<TaskFailure> {
         let disk = statvfs(attempt.layout.root())
             .ok()
-            .filter(|it| it.blocks() > 0)?;
+            .filter(|it| it.blocks() > 0 && self.in_place().is_none())?;
         let free = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
         if free >= written::LARGE_BYTES.into() {
             return None;
@@ -106,6 +111,27 @@ impl Workdir {
         Some(TaskFailure::step(format!(
             "cannot keep the files of the step: the disk of {host} is full, so Meson has deleted {names}; write less, or use a larger disk"
         )))
+    }
+
+    /// Returns when the step does not seem to save: it creates no file, and none grows faster than a log.
+    pub(in crate::task) async fn await_quiet(&self) {
+        let Some(start) = self.start.get() else {
+            return;
+        };
+        let mut before = Files::new();
+        loop {
+            // A listing can fail while the step deletes a folder.
+            if let Ok(now) = list(&start.roots).await {
+                let is_like_before = |(name, file): (&PathBuf, &written::Entry)| {
+                    (before.get(name)).is_some_and(|it| it.bytes.abs_diff(file.bytes) < LOG_BYTES)
+                };
+                if now.len() == before.len() && now.iter().all(is_like_before) {
+                    return;
+                }
+                before = now;
+            }
+            tokio::time::sleep(QUIET_FOR).await;
+        }
     }
 
     /// Fails if the step must keep a file, and has none.
@@ -176,11 +202,11 @@ impl Workdir {
             ));
         }
         let layout = attempt.layout.of_step(&attempt.payload.spec);
-        let folder = layout.kept();
+        let (folder, is_own) = (layout.kept(), self.in_place().is_none());
         let gathered = blocking(move || {
             let (target, work) = (layout.kept(), layout.for_step(&layout.work()));
             remove_old(&target)?;
-            let left_out = written::gather(&kept, &target)?;
+            let left_out = written::gather(&kept, &target, is_own)?;
             for (name, link) in kept.iter().filter(|it| it.1.kind == Kind::Link) {
                 let text = fs::read_link(&link.path)?;
                 // The next script has another working directory.
@@ -222,6 +248,9 @@ impl Workdir {
                 "the step has never committed its checkpoint folder, so no attempt can continue from it; call \
                  meson.checkpoint() after each save",
             );
+        }
+        if self.in_place().is_some() {
+            return;
         }
         let Written {
             mut kept,

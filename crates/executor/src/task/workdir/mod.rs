@@ -1,10 +1,13 @@
 //! The working directory of a step: fills it, keeps written files, and names the others.
 //!
-//! A script starts from the project, its data, and the [`changes`] of [`earlier`] scripts, in this order.
+//! A script starts from the project, its data, and the [`changes`] of [`earlier`] scripts, in this order. One that resumes by itself
+//! then gets its own earlier files. A script that runs [`in_place`] gets none of these.
 
 mod changes;
+mod differences;
 mod earlier;
 mod filling;
+mod in_place;
 mod keeping;
 mod placing;
 mod settings;
@@ -16,16 +19,19 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use meson_artifacts::Links;
-use meson_core::run::LaunchKind;
+use meson_core::expression::Piece;
+use meson_core::run::{LaunchKind, LaunchSpec};
 
+use self::differences::Surroundings;
 pub(super) use self::earlier::FILES as EARLIER_FILES;
+use self::in_place::{InPlace, Presence};
 use self::settings::Settings;
 use self::written::{Files, Roots};
-use super::Attempt;
+use super::{Attempt, calls};
 use crate::attempt::layout::Layout;
-use crate::attempt::masking::Masker;
 use crate::attempt::render::{LocalArtifacts, Quoting, render};
 use crate::failure::TaskFailure;
+use crate::setup::secrets::Secrets;
 use crate::setup::storage::blocking;
 
 /// The variable with the [`Settings`] of a step, as JSON.
@@ -34,6 +40,7 @@ const VARIABLE: &str = "MESON_WORKDIR";
 const CHECKPOINT: &str = "meson-checkpoint";
 /// A listing of this many entries is faster than the change to another thread.
 const FEW_ENTRIES: usize = 64;
+const OTHER_RUN: &str = "shares its folder with another run, so their files and curves may be mixed; let them take turns, or run in a copy";
 
 /// The directory before the process starts.
 #[derive(Debug)]
@@ -49,7 +56,9 @@ struct Start {
 pub(super) struct Workdir {
     start: OnceLock<Start>,
     /// The folder of the user in which the process runs instead.
-    pub(super) in_place: OnceLock<PathBuf>,
+    in_place: OnceLock<InPlace>,
+    presence: OnceLock<Presence>,
+    surroundings: OnceLock<Surroundings>,
     /// The path of the checkpoint's folder in the directory, if the step has chosen one.
     pub(super) checkpoint: OnceLock<PathBuf>,
     /// The files and folders that are in the store.
@@ -75,35 +84,45 @@ fn invalid(cause: String) -> TaskFailure {
     TaskFailure::permanent(format!("cannot use {VARIABLE}: {cause}; correct it"))
 }
 
+/// Returns whether a step needs neither the files of its workflow nor those of earlier attempts.
+pub(super) fn runs_in_place(spec: &LaunchSpec) -> bool {
+    matches!(spec.env.get(VARIABLE).map(|it| &it.0[..]), Some([Piece::Text(text)])
+        if Settings::parse(text).is_ok_and(|it| it.in_place.is_some()))
+}
+
+/// Adds a warning about the step to its run, or else to its log.
+async fn warn(attempt: &Attempt<'_>, text: &str, secrets: &Secrets) {
+    let text = format!("step {} {text}", attempt.payload.spec.task.step);
+    let text = secrets.masker().mask(&text);
+    if !Box::pin(calls::warn(attempt, text.clone(), secrets)).await {
+        attempt.logs.stderr.note(&text);
+    }
+}
+
 impl Workdir {
     /// Fills the directory, and remembers the files that the step has not written.
     pub(super) async fn prepare(
         &self,
         attempt: &Attempt<'_>,
         local: &LocalArtifacts,
-        masker: &Masker,
+        secrets: &Secrets,
     ) -> Result<(), TaskFailure> {
-        let spec = &attempt.payload.spec;
+        let (spec, masker) = (&attempt.payload.spec, &secrets.masker());
         let layout = attempt.layout.of_step(spec);
         let settings = match spec.env.get(VARIABLE) {
             Some(_) if attempt.home.is_some() => return Err(invalid("the step is warm".into())),
             Some(text) => Settings::parse(&render(text, Quoting::Plain, local, &layout)?),
             None => Ok(Settings::default()),
         };
-        let settings = settings.map_err(invalid)?;
-        if let Some(folder) = settings.in_place {
-            // The executor reads there, and a container must not choose a folder of the agent.
-            if matches!(spec.kind, LaunchKind::Docker { .. }) {
-                return Err(invalid("a container cannot run in place".into()));
-            }
-            folder
-                .check(attempt.context.host())
-                .map_err(TaskFailure::permanent)?;
-            self.in_place.get_or_init(|| folder.path);
-            return Ok(());
+        let mut settings = settings.map_err(invalid)?;
+        if let Some(folder) = settings.in_place.take() {
+            return Box::pin(self.enter(attempt, folder, settings, secrets)).await;
         }
         let mut roots = vec![(PathBuf::new(), layout.work())];
         if spec.env.contains_key(VARIABLE) {
+            let filled = Vec::from_iter(settings.data.keys().chain(&settings.checkpoint));
+            self.surroundings
+                .get_or_init(|| Surroundings::take(&layout, &filled));
             roots.extend(Box::pin(filling::fill(attempt, local, &settings, masker)).await?);
         }
         // The listing of the bundle already has all files.
@@ -118,6 +137,10 @@ impl Workdir {
             files => files?,
         };
         // Earlier attempts have written the restored files, so they count as new.
+        if spec.given.is_some() {
+            let linked = roots[1..].iter().map(|it| it.0.clone()).collect();
+            Box::pin(filling::give_back(attempt, local, linked, masker)).await?;
+        }
         if let Some(name) = settings.checkpoint {
             files.retain(|it, _| !it.starts_with(&name));
             self.checkpoint.get_or_init(|| name);
@@ -135,6 +158,65 @@ impl Workdir {
         Ok(())
     }
 
+    /// Lets the step run in a folder of the user. Only the paths to keep are listed.
+    async fn enter(
+        &self,
+        attempt: &Attempt<'_>,
+        folder: InPlace,
+        settings: Settings,
+        secrets: &Secrets,
+    ) -> Result<(), TaskFailure> {
+        let spec = &attempt.payload.spec;
+        // The executor reads there, and a container must not choose a folder of the agent.
+        if matches!(spec.kind, LaunchKind::Docker { .. }) {
+            return Err(invalid("a container cannot run in place".into()));
+        }
+        folder
+            .check(attempt.context.host())
+            .map_err(TaskFailure::permanent)?;
+        if let Some(presence) = Presence::show(&folder, &spec.task.run)
+            && self.presence.get_or_init(|| presence).sees_other_run()
+        {
+            warn(attempt, OTHER_RUN, secrets).await;
+        }
+        if !settings.keep.is_empty() {
+            let roots = folder.roots(&settings.keep).into();
+            let files = list(&roots).await?;
+            self.start.get_or_init(|| Start {
+                keep: settings.keep,
+                data: Vec::new(),
+                needs_files: settings.needs_files,
+                roots,
+                files,
+            });
+        }
+        self.in_place.get_or_init(|| folder);
+        Ok(())
+    }
+
+    /// Returns the folder of the user in which the process runs.
+    pub(super) fn in_place(&self) -> Option<&PathBuf> {
+        self.in_place.get().map(|it| &it.path)
+    }
+
+    /// Returns whether no later run may reuse the result, whatever the step has read.
+    pub(super) fn forbids_reuse(&self) -> bool {
+        self.in_place.get().is_some_and(|it| !it.is_reusable)
+    }
+
+    /// Warns if a script may have had another result than in a shell. Its reads must have been collected.
+    pub(super) async fn warn_about_differences(&self, attempt: &Attempt<'_>, secrets: &Secrets) {
+        if self.presence.get().is_some_and(Presence::sees_other_run) {
+            warn(attempt, OTHER_RUN, secrets).await;
+        }
+        if let Some((around, start)) = self.surroundings.get().zip(self.start.get()) {
+            let misses = attempt.files.observation().misses();
+            for text in around.warnings(attempt.layout, &start.files, &misses) {
+                warn(attempt, &text, secrets).await;
+            }
+        }
+    }
+
     /// Returns whether the step has an output with its files.
     pub(super) fn keeps(&self) -> bool {
         self.start.get().is_some_and(|it| !it.keep.is_empty())
@@ -142,11 +224,7 @@ impl Workdir {
 
     /// Returns the folders that may have event files of TensorBoard. The first one that has a file decides its name.
     pub(super) fn roots(&self, layout: &Layout) -> [PathBuf; 2] {
-        let work = self
-            .in_place
-            .get()
-            .cloned()
-            .unwrap_or_else(|| layout.work());
+        let work = self.in_place().cloned().unwrap_or_else(|| layout.work());
         // A container could replace a folder in between by a link.
         let is_safe = |it: &&PathBuf| layout.links() != Links::Keep || it.iter().count() == 1;
         match self.checkpoint.get().filter(is_safe) {

@@ -1,11 +1,11 @@
 //! What a step requests for its working directory. `sdk/python/src/meson/_graph/workdir.py` writes it.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Component, PathBuf};
 
 use serde::Deserialize;
 
+use super::in_place::InPlace;
 use super::placing::is_inside;
 
 /// All paths are relative to the working directory.
@@ -30,6 +30,13 @@ impl Settings {
         for path in &mut settings.keep {
             *path = (path.components().filter(|it| *it != Component::CurDir)).collect();
         }
+        let is_outside = |it: &&PathBuf| it.iter().next().is_some() && !is_inside(it);
+        if let Some(path) = settings.keep.iter().find(is_outside) {
+            return Err(format!(
+                "{} is outside of the working directory",
+                path.display()
+            ));
+        }
         let links: Vec<_> = settings.data.keys().chain(&settings.checkpoint).collect();
         for link in &links {
             if !is_inside(link) || links.iter().filter(|it| link.starts_with(it)).count() > 1 {
@@ -40,28 +47,6 @@ impl Settings {
             }
         }
         Ok(settings)
-    }
-}
-
-/// A folder of the user.
-#[derive(Debug, Deserialize)]
-pub(super) struct InPlace {
-    pub(super) path: PathBuf,
-    /// A shared file system has the same number on each machine. Another folder with this path does not.
-    inode: u64,
-}
-
-impl InPlace {
-    pub(super) fn check(&self, host: &str) -> Result<(), String> {
-        let cause = match self.path.metadata() {
-            Ok(found) if found.is_dir() && found.ino() == self.inode => return Ok(()),
-            Ok(_) => "it is another folder than the one that you have submitted".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        Err(format!(
-            "cannot run in {} on {host}: {cause}; use a folder that the pool shares, or leave out --in-place",
-            self.path.display()
-        ))
     }
 }
 

@@ -120,7 +120,9 @@ pub(super) fn private(files: &Files) -> BTreeSet<PathBuf> {
 }
 
 /// Fills the new folder `target` with the files. Returns the links that are left out, because they lead to none of them.
-pub(super) fn gather(files: &Files, target: &Path) -> io::Result<Vec<PathBuf>> {
+///
+/// Only files that Meson owns get a hard link, because the store and the cache may take them.
+pub(super) fn gather(files: &Files, target: &Path, is_own: bool) -> io::Result<Vec<PathBuf>> {
     fs::create_dir(target)?;
     let (links, plain): (Vec<_>, Vec<_>) =
         files.iter().partition(|(_, file)| file.kind == Kind::Link);
@@ -134,8 +136,11 @@ pub(super) fn gather(files: &Files, target: &Path) -> io::Result<Vec<PathBuf>> {
         let copy = place(name)?;
         match file.kind {
             Kind::Folder => fs::create_dir_all(&copy)?,
-            _ => fs::hard_link(&file.path, &copy)
-                .or_else(|_| fs::copy(&file.path, &copy).map(drop))?,
+            _ if is_own && fs::hard_link(&file.path, &copy).is_ok() => {}
+            _ => {
+                fs::copy(&file.path, &copy)?;
+                File::open(&copy)?.set_modified(file.modified)?;
+            }
         }
         if !links.is_empty() {
             let real = file.path.canonicalize()?;

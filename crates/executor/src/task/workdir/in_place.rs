@@ -1,0 +1,92 @@
+//! A folder of the user in which a script runs. Meson only reads there.
+
+use std::fs::File;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+use meson_core::ids::RunId;
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
+use serde::Deserialize;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct InPlace {
+    pub(super) path: PathBuf,
+    /// A shared file system has the same number on each machine. Another folder with this path does not.
+    inode: u64,
+    /// Whether a later run may reuse the result, if the files that Python has read are unchanged.
+    #[serde(default)]
+    pub(super) is_reusable: bool,
+}
+
+impl InPlace {
+    pub(super) fn check(&self, host: &str) -> Result<(), String> {
+        let cause = match self.path.metadata() {
+            Ok(found) if found.is_dir() && found.ino() == self.inode => return Ok(()),
+            Ok(_) => "it is another folder than the one that you have submitted".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(format!(
+            "cannot run in {} on {host}: {cause}; use a folder that the pool shares, or run in a copy",
+            self.path.display()
+        ))
+    }
+
+    /// Returns the paths to search for the kept ones, by their names. A folder for results is often a link to a larger disk.
+    pub(super) fn roots(&self, keep: &[PathBuf]) -> Vec<(PathBuf, PathBuf)> {
+        let root = |name: &PathBuf| {
+            let path = self.path.join(name);
+            (name.clone(), path.canonicalize().unwrap_or(path))
+        };
+        keep.iter().map(root).collect()
+    }
+}
+
+/// Shows other runs that a run uses a folder, until it is dropped.
+///
+/// It is a read lock on one byte of the folder itself, so it needs no file and blocks no program:
+/// <https://man7.org/linux/man-pages/man2/fcntl_locking.2.html>.
+#[derive(Debug)]
+pub(super) struct Presence {
+    folder: File,
+    /// Each run has its own.
+    byte: libc::off_t,
+}
+
+fn range(kind: libc::c_int, start: libc::off_t, length: libc::off_t) -> libc::flock {
+    libc::flock {
+        l_type: kind as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start: start,
+        l_len: length,
+        l_pid: 0,
+    }
+}
+
+impl Presence {
+    /// Returns `None` if the file system has no such locks.
+    pub(super) fn show(place: &InPlace, run: &RunId) -> Option<Self> {
+        let mut hasher = DefaultHasher::new();
+        run.hash(&mut hasher);
+        let byte = 1 + (hasher.finish() >> 34) as libc::off_t;
+        let folder = File::open(&place.path).ok()?;
+        fcntl(
+            &folder,
+            FcntlArg::F_OFD_SETLK(&range(libc::F_RDLCK, byte, 1)),
+        )
+        .ok()?;
+        Some(Self { folder, byte })
+    }
+
+    pub(super) fn sees_other_run(&self) -> bool {
+        // The length 0 reaches to the end.
+        [(0, self.byte), (self.byte + 1, 0)]
+            .into_iter()
+            .any(|(start, length)| {
+                let mut lock = range(libc::F_WRLCK, start, length);
+                fcntl(&self.folder, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok()
+                    && libc::c_int::from(lock.l_type) != libc::F_UNLCK
+            })
+    }
+}
