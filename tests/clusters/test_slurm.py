@@ -189,6 +189,23 @@ def test_training_outlasts_a_preemption_and_three_time_limits(user, other):
     assert (step["state"], step["attempts"], jobs.count("PREEMPTED")) == ("succeeded", 5, 1), step
 
 
+RESUMING = """
+    import os, time
+    jobs = open("jobs").read().split() if os.path.exists("jobs") else []
+    print(os.environ["SLURM_JOB_ID"], file=open("jobs", "a"), flush=True)
+    if len(jobs) < 2:
+        time.sleep(900)
+    print("earlier jobs:", len(set(jobs)))
+"""
+
+
+def test_script_that_resumes_outlasts_two_time_limits(user):
+    user("mesonctl local start --slurm short")
+    user("mkdir resuming")
+    user.write("resuming/train.py", RESUMING)
+    assert "earlier jobs: 2" in user("cd resuming && mesonctl run --resume --option retries=0 -- python3 train.py")
+
+
 @pytest.mark.parametrize("library", ["lightning", "transformers"])
 def test_gang_resumes_after_a_kill(user, other, library):
     other("sbatch --nodes 2 --wrap 'sleep 3000'")

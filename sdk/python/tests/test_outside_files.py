@@ -216,6 +216,8 @@ def test_listing_depends_on_the_variables_of_its_time_in_both_clients(user):
 
     @step(cache=True)
     def train():
+        import ctypes.util, platform
+        platform.processor(), ctypes.util.find_library("m")
         return dict(os.environ).get("RATE")
     """
     user.write(steps, ["return train()"])

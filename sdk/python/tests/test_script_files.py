@@ -132,7 +132,7 @@ def test_command_runs_in_place_also_by_a_schedule(project):
     project.write({"rows": "tuesday"})
     project.run("mesonctl", "run", "in-place", "--wait")
     assert (project.folder / "seen").read_text() == "monday monday tuesday"
-    assert "cannot be used with" in project.error("mesonctl", "run", "--search=a=1,2", "--minimize=b", *command)
+    assert "cannot be used with" in project.error("mesonctl", "run", "--checkpoint=out", *command)
 
     project.folder.rename(f"{project.folder}-moved")
     project.folder.mkdir()

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from . import MesonError
 from ._client.terminal import plain
 from ._runtime import PACKAGE
-from ._shipping import frozen, local_packages, revision
+from ._shipping import frozen, local_packages, revision, unsent
 from ._shipping.code import describe
 from ._shipping.project import Project
 from .bundle import Bundle
@@ -75,6 +75,8 @@ def _compile(request: dict[str, Any], folder: str) -> dict[str, Any]:
     else:
         answer, bundle = _python_file(request, folder) if "file" in request else _language_file(request)
         answer["tags"] = revision.of_workflow(bundle, request.get("file") or request.get("language_file", ""))
+    if request.get("has_key"):
+        unsent.withdraw(bundle)
     return {**answer, "files": sorted(bundle.files), "bundle": _content(bundle, folder)}
 
 
@@ -148,7 +150,7 @@ def _command(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bund
         # The files of the project are only analyzed here. The command prints their warnings itself.
         warnings.simplefilter("ignore", SyntaxWarning)
         compiled = command.compile(request)
-    facts = {"tags": command.tags(request["command"]), "ignored": command.unsent(request)}
+    facts = {"tags": command.tags(request), "ignored": compiled.unsent, "script": command.script_of(request["command"])}
     return {**_answer(compiled, folder), **facts}, compiled.bundle
 
 

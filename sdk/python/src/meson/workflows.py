@@ -127,7 +127,7 @@ class Workflow:
         """Starts a run on the cluster. `mesonctl` and this function use the same address and token."""
         from ._client import run_names, takeover
         from ._runtime.functions import unwrapped
-        from ._shipping import revision
+        from ._shipping import revision, unsent
         from .client import Client
         from .runs import Run
 
@@ -147,10 +147,14 @@ class Workflow:
         revision.add_to(request, compiled.bundle, unwrapped(self.__wrapped__)[-1].__code__.co_filename)
         if "from" in request:
             request["from"] = run_names.resolve(client, request["from"], self.name)
+        if "key" in request:
+            unsent.withdraw(compiled.bundle)
         shell = compiled.upload(client, request)
         if "key" not in request:
             request["id"] = client.get("/v1/run-id", query)["id"]
             shell.give_to_run(request["id"])
+        else:
+            request.update(shell.lend())
         run = Run(client.post("/v1/runs", request)["id"], client)
         if "key" in request:
             shell.give_to_run(run.id)
@@ -176,8 +180,9 @@ class Workflow:
             compiled = compile(self, {}, defaults=params)
         client = Client()
         request = {"definition": compiled.definition, "note": note}
-        compiled.upload(client, request, deploys=True)
+        shell = compiled.upload(client, request, deploys=True)
         deployed = client.put(path("workflows", self.name), request)
+        shell.give_to_deployment(self.name)
         for warning in filter(None, [*deployed.get("warnings", []), frozen.warning(compiled.bundle, compiled.uploads)]):
             warnings.warn(warning, stacklevel=2)
         return f"{deployed['workflow']}@{deployed['version']}"

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct FromArgs {
     /// Take over the results of unchanged steps from this ended run, and the checkpoints of unfinished ones. `last` is your
-    /// newest run of this workflow.
+    /// newest run of this workflow, and preferably of the same script.
     #[arg(
         long,
         visible_alias = "from-run",
@@ -30,7 +30,8 @@ pub(crate) struct FromArgs {
         conflicts_with = "force"
     )]
     pub(crate) from: Option<String>,
-    /// With --from: take a checkpoint even if the inputs of its step have changed, as for more epochs.
+    /// With --from: take a checkpoint even if the inputs of its step have changed, as for more epochs. A script without a
+    /// checkpoint gets its kept files.
     #[arg(long, requires = "from")]
     keep_checkpoints: bool,
     /// With --from: run this step again, and the steps after it. Can be repeated.
@@ -42,6 +43,9 @@ pub(crate) struct FromArgs {
     /// With --from: list what the run would reuse and repeat, with the reasons, and do not start it.
     #[arg(long, requires = "from")]
     pub(crate) dry_run: bool,
+    /// The word that identifies the script of a command.
+    #[arg(skip)]
+    pub(crate) script: Option<String>,
 }
 
 impl FromArgs {
@@ -78,6 +82,7 @@ impl FromArgs {
                     client,
                     name,
                     Some(&request.definition.name),
+                    self.script.as_deref(),
                     Purpose::Change,
                 )
                 .await?,

@@ -9,6 +9,7 @@ use meson_protocol::api::{
     BackfillStarted, DeployWorkflow, PauseWorkflow, ScheduleTimes, StartBackfill, VersionDetail,
     VersionView, WorkflowDeployed, WorkflowView,
 };
+use meson_protocol::shell::Receiver;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
@@ -131,7 +132,13 @@ pub(crate) async fn deploy(
     note: String,
     json: bool,
 ) -> Result<(), Failure> {
-    register(client, compile(client, file, None).await?, note, json).await
+    register(
+        client,
+        compile(client, file, None, false).await?,
+        note,
+        json,
+    )
+    .await
 }
 
 pub(crate) async fn register(
@@ -154,6 +161,7 @@ pub(crate) async fn register(
         note,
     };
     let deployed: WorkflowDeployed = client.put_json(&path, &request).await?;
+    shell.give(Receiver::Deployment(&deployed.workflow))?;
     for warning in deployed.warnings.iter().chain(&compiled.frozen) {
         eprintln!("warning: {warning}");
     }

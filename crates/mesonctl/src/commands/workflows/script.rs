@@ -1,11 +1,11 @@
-//! `mesonctl run -- COMMAND`: runs a command in a copy of the current folder. `meson._scripts.command` builds its workflow.
+//! `mesonctl run -- COMMAND`: runs a command in the current folder, or in a copy. `meson._scripts.command` builds its workflow.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
 use meson_core::definition::KEPT_FILES;
-use meson_protocol::api::RunDetail;
+use meson_protocol::api::{RunDetail, VersionView};
 use serde_json::json;
 
 use crate::api::client::Client;
@@ -55,6 +55,15 @@ pub(crate) async fn is_registered(client: &Client, word: &str) -> Result<bool, F
     }
 }
 
+/// Returns the note of the current version of a workflow. That of a command is its text.
+async fn deployed_note(client: &Client, name: &str) -> Result<Option<String>, Failure> {
+    let path = format!("{}/versions", workflow_path(name)?);
+    match client.get::<Vec<VersionView>>(&path, &[]).await {
+        Err(Failure::Input(_)) => Ok(None),
+        versions => Ok(versions?.into_iter().next().map(|it| it.note)),
+    }
+}
+
 fn is_program(word: &str) -> bool {
     let has_workflow = |text: String| {
         ["@workflow", "@meson.workflow"]
@@ -97,17 +106,27 @@ pub(crate) async fn run(
             "cannot use --from, --force, --key, --tag or --pause-before with --schedule: it starts no run; remove them",
         ));
     }
-    let (mut answer, folder) = python::ask(&json!({ "script": args }))?.ok_or_else(|| {
+    let (mut answer, folder) = python::ask(&json!({ "script": args, "has_key": options.key.is_some() }))?.ok_or_else(|| {
         Failure::input("cannot pack the project: there is no python3, version 3.9 or later, in the PATH; install it")
     })?;
     for (name, value) in std::mem::take(&mut answer.tags) {
         options.tags.entry(name).or_insert(value);
     }
     let ignored = std::mem::take(&mut answer.ignored);
+    options.from.script = answer.script.take();
     let compiled = compile::validated(compile::packed((answer, folder)))?;
     if args.schedule.is_some() {
         let note = options.tags.remove("command").unwrap_or_default();
-        return registry::register(client, compiled, note, options.json).await;
+        let name = compiled.definition.name.clone();
+        let replaced = deployed_note(client, &name).await?.filter(|it| *it != note);
+        registry::register(client, compiled, note, options.json).await?;
+        if let Some(old) = replaced {
+            let old = format!(" `{}`", old.replace(char::is_control, " ")).replace(" ``", "");
+            eprintln!(
+                "warning: this replaces the deployment{old} of {name}; to schedule both, give each its own --name"
+            );
+        }
+        return Ok(());
     }
     let arguments = Arguments::read(&[], &[], &compiled.params).await?;
     let mut printed = Printed::default();
@@ -144,6 +163,8 @@ async fn follow(
     let detail: RunDetail = client.waiting_for(id).get(&run_path(id)?, &[]).await?;
     printed.print_new(&decisions(&detail));
     let run = detail.run;
+    let warnings = run.warnings.iter().map(|it| format!("warning: {it}"));
+    printed.print_new(&Vec::from_iter(warnings));
     let has_files = run
         .steps
         .iter()

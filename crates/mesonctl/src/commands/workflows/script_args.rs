@@ -34,9 +34,18 @@ pub(crate) struct ScriptArgs {
     /// Set an environment variable to a stored secret. Can be repeated.
     #[arg(long, value_name = "NAME=SECRET")]
     pub(crate) secret: Vec<String>,
-    /// Run in the current folder itself, which the pool must share. Meson then neither sends nor keeps files.
-    #[arg(long, conflicts_with_all = ["data", "keep", "checkpoint", "search", "promote"])]
+    /// Run in the current folder itself, which the pool must share. Meson then sends no files, and keeps only those in --keep.
+    #[arg(long, conflicts_with = "checkpoint")]
     pub(crate) in_place: bool,
+    /// Run in a copy, even if `pyproject.toml` has `in-place = true` in `[tool.meson]`.
+    #[arg(long, conflicts_with = "in_place")]
+    pub(crate) copy: bool,
+    /// In place: also store the files of the project, so that the run shows its code.
+    #[arg(long)]
+    pub(crate) keep_code: bool,
+    /// The command resumes by itself. After a failure, a time limit or a preemption, start it again with the files that it has written.
+    #[arg(long)]
+    pub(crate) resume: bool,
     /// Register the command with a schedule, like `0 6 * * *` in UTC, and do not run it now.
     #[arg(long, value_name = "CRON", conflicts_with_all = ["detach", "wait"])]
     pub(crate) schedule: Option<String>,
@@ -72,6 +81,9 @@ pub(crate) struct ScriptArgs {
         allow_hyphen_values = true
     )]
     pub(crate) flag_format: Option<String>,
+    /// The command places the values of a trial: `{lr}`, a switch like `{--augment}`, and its number `{trial}`.
+    #[arg(long, requires = "search", conflicts_with = "flag_format")]
+    pub(crate) placeholders: bool,
     /// Set another argument of the step or the search, like `timeout=2h` or `max_parallel=4`. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) option: Vec<String>,

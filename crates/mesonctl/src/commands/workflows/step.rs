@@ -51,7 +51,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
         from,
         params,
     } = args;
-    let (mut compiled, arguments) = workflow::prepare(client, &file, &params.params).await?;
+    let (mut compiled, arguments) = workflow::prepare(client, &file, &params.params, false).await?;
     compile::warn(&compiled.warnings);
     let mut values: BTreeMap<String, Value> = set
         .iter()

@@ -90,8 +90,9 @@ pub(crate) async fn prepare(
     client: &Client,
     file: &Path,
     params: &[(String, String)],
+    has_key: bool,
 ) -> Result<(Workflow, Arguments), Failure> {
-    let workflow = compile(client, file, Some(params)).await?;
+    let workflow = compile(client, file, Some(params), has_key).await?;
     let arguments = Arguments::read(params, &workflow.definition.params, &workflow.params).await?;
     workflow.check(file, &arguments.values)?;
     Ok((workflow, arguments))
@@ -104,8 +105,8 @@ pub(crate) async fn check(
     json: bool,
 ) -> Result<(), Failure> {
     let compiled = match params {
-        [] => compile(client, file, None).await?,
-        _ => prepare(client, file, params).await?.0,
+        [] => compile(client, file, None, false).await?,
+        _ => prepare(client, file, params, false).await?.0,
     };
     if json {
         // A file that an earlier release has accepted without warnings keeps its empty list.
@@ -175,7 +176,9 @@ pub(crate) async fn start(
     }
     // Without a key, a repeated request after a lost response would start a second run.
     let key = options.key.clone();
+    let shell = Shell::of(client, None).await?;
     let request = StartRun {
+        variables_of: shell.lend()?,
         version,
         params: arguments.values,
         force: options.force,
@@ -183,7 +186,6 @@ pub(crate) async fn start(
         key: Some(key.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()))),
         pause_before: options.pause_before.clone(),
     };
-    let shell = Shell::of(client, None).await?;
     shell.give(Receiver::Workflow(name))?;
     let accepted: RunAccepted = client.post(&path, &request).await?;
     shell.give(Receiver::Run(&accepted.id))?;
@@ -196,7 +198,7 @@ async fn submit(
     params: &[(String, String)],
     options: SubmitOptions,
 ) -> Result<(), Failure> {
-    let (compiled, arguments) = prepare(client, file, params).await?;
+    let (compiled, arguments) = prepare(client, file, params, options.key.is_some()).await?;
     warn(&compiled.warnings);
     let printed = &mut Printed::default();
     match send(client, compiled, arguments, &options, printed).await? {
@@ -237,9 +239,10 @@ pub(crate) async fn send(
     if !is_dry {
         shell.give_to_all(definition)?;
     }
-    if let Some(id) = &id {
-        shell.give(Receiver::Run(id))?;
-    }
+    let variables_of = match &id {
+        Some(id) => shell.give(Receiver::Run(id)).map(|()| None)?,
+        None => shell.lend()?,
+    };
     let uploaded = compiled.upload(client, &place_of(definition)).await?;
     arguments.upload(client, definition).await?;
     let tags = options.tags_with(&compiled.tags);
@@ -250,6 +253,7 @@ pub(crate) async fn send(
         force: options.force,
         tags,
         key,
+        variables_of,
         pause_before: options.pause_before.clone(),
         ..SubmitRun::new(
             crate::commands::workflows::compile::readable(client, compiled.definition).await?,

@@ -10,6 +10,7 @@ FROM_RUN = 4
 IMAGES = 4
 OBSERVED_READS = 5
 RESIDENCY = 4
+COMMANDS = 6
 
 
 def lacks(cluster: dict[str, Any], feature: int) -> bool:

@@ -11,12 +11,16 @@ import os
 import shlex
 import shutil
 import sys
+from typing import Any
+
+from . import features
 
 
 class Shell:
-    """`folder` is that of `mesond dev`. If it is missing or not private, the coordinator runs elsewhere."""
+    """Uses the folder of `mesond dev`. If it is missing or not private, the coordinator runs elsewhere."""
 
-    def __init__(self, folder: str | None) -> None:
+    def __init__(self, cluster: dict[str, Any]) -> None:
+        folder, self._can_lend = cluster.get("shells"), not features.lacks(cluster, features.COMMANDS)
         self._folder = folder if folder and _is_private(folder) else None
         self.is_shared = self._folder is not None
 
@@ -26,6 +30,17 @@ class Shell:
     def give_to_workflow(self, workflow: str) -> None:
         """For the runs that have no variables of their own."""
         self._write(f"{workflow}.json")
+
+    def give_to_deployment(self, workflow: str) -> None:
+        self._write(f"{workflow}.deployed.json")
+
+    def lend(self) -> dict[str, str]:
+        """Returns the fields for a request whose run has no id yet."""
+        if not (self.is_shared and self._can_lend):
+            return {}
+        run = f"client-{os.urandom(8).hex()}"
+        self.give_to_run(run)
+        return {"variables_of": run}
 
     def _write(self, name: str) -> None:
         # The coordinator refuses such a name later, with a better message.

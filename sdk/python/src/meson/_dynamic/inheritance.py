@@ -8,7 +8,8 @@ from __future__ import annotations
 import warnings
 from typing import Any
 
-from .._graph.inheritance import CHOSEN, FILES, MAX_SCRIPTS, ORDER, REMEDY, Earlier, hands_on, order
+from .._graph.inheritance import CHOSEN, FILES, MAX_SCRIPTS, ORDER, REMEDY, SAME_MODE, Earlier, hands_on, order
+from .._graph.workdir import is_in_place
 from .._runtime.failures import Cancelled
 from .fragments import Fragment
 from .futures import CancelledError, Future, Pending, futures_in
@@ -18,11 +19,21 @@ class Inheritance:
     def __init__(self) -> None:
         self._scripts: list[tuple[Earlier, Future[Any]]] = []
         self._seen: frozenset[int] = frozenset()
+        # For each script so far, whether it runs in place.
+        self._modes: set[bool] = set()
         # The scripts that have ended when a call has.
         self._behind: dict[Pending, frozenset[int]] = {}
 
     def add(self, fragment: Fragment, outputs: Future[Any]) -> None:
         """Notes a call. If it is a script, adds its inputs."""
+        if fragment.calls[0].fields.get("flavour") == "script":
+            mode = is_in_place(fragment.calls[0].fields)
+            if CHOSEN in fragment.calls[0].fields and self._modes - {mode}:
+                message = f"the call{fragment.place} does not get all files of earlier scripts; {SAME_MODE}"
+                warnings.warn(message, stacklevel=1)
+            self._modes.add(mode)
+            if mode:
+                return
         if not self._scripts and not hands_on(fragment.calls[0].fields):
             return
         before, call = self._seen, fragment.calls[0]

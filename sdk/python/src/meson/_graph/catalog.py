@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from .. import flow, pickles
 from .._runtime.functions import Function, unwrapped
 from .._runtime.warning import announced, warn_user
+from .._scripts import in_place
 from .._shipping import targets
 from .._shipping.mentions import Mentions
 from .._shipping.project import UNCACHED
@@ -98,7 +99,7 @@ def add_callees(recorded: Recorded, uploads: Uploads, add_workflow: Callable[...
             for inner in mentions.workflows:
                 if inner.__wrapped__ not in flow.recording().workflows:
                     add_workflow(inner, {}, {})
-            _complete(function, steps, mentions.files)
+            _complete(function, steps, {*(it for script in mentions.scripts for it in script.files()), *mentions.files})
             recorded.flow.parts += callees.parts
         for call in flow.calls(recorded.flow):
             if call.workflow:
@@ -149,6 +150,7 @@ def take_out(recorded: Recorded, definition: dict[str, Any], bundle: Bundle) -> 
             "packages": {packages_key(it): steps[it]["inputs"][PACKAGES] for it in calls if it.step.packages},
             "folder": os.getcwd(),
             "inherits": True,
+            "place": in_place.folder_at(bundle.root),
             "own_packages": function.get("inputs", {}).get(PACKAGES),
             "names": [name for name, position in numbers.items() if position <= number],
             "files": {path: bundle.digest(path) for path in sorted(bundle.files)},

@@ -15,11 +15,13 @@ from .. import MesonError, flow, lowering, packages
 from .._client import features, sending
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
+from .._scripts.in_place import folder_at
 from .._shipping import installed, left_behind, local_packages, missing, seeds, syntax, targets, worktree
 from .._shipping.code import describe
 from .._shipping.modules import Module
 from .._shipping.project import Project, steps_of
 from .._shipping.reach import Reach
+from .._shipping.unsent import Unsent
 from .._values.forms import FLOAT, OBJECT
 from .._values.long import depth, to_text
 from .._values.uploads import Uploads
@@ -55,6 +57,8 @@ class Compiled(NamedTuple):
     code: dict[str, Any]
     # The steps that rely on the packages of the agents, with their code.
     bare: list[tuple[dict[str, Any], Reach]]
+    # The paths that the copies of its scripts lack.
+    unsent: list[str]
 
     def upload(self, client: Client, request: dict[str, Any], deploys: bool = False) -> Shell:
         """Uploads the files of a request, and adds its bundle."""
@@ -122,7 +126,7 @@ class Compiled(NamedTuple):
             client.put_file(file_digest, file, **place)
         if self.bundle.files:
             request["bundle"] = sending.upload(client, self.bundle, place)
-        shell = Shell(cluster.get("shells"))
+        shell = Shell(cluster)
         if not shell.is_shared:
             missing.warn(self.bare)
         for definition in [self.definition, *inner]:
@@ -159,8 +163,13 @@ def compile(
     code = compiler.describe(definition)
     catalog.take_out(recorded, definition, compiler.project.bundle)
     limits.check_bytes(definition)
+    lacking: list[str] = []
+    if compiler.filled is not None:
+        unsent = Unsent(compiler.project.bundle, compiler.filled)
+        unsent.send()
+        lacking = unsent.names()
     nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
-    return Compiled(definition, compiler.project.bundle, uploads, params, nulls, code, compiler.bare)
+    return Compiled(definition, compiler.project.bundle, uploads, params, nulls, code, compiler.bare, lacking)
 
 
 def _residency(definition: dict[str, Any]) -> set[str]:
@@ -218,6 +227,8 @@ class Compiler:
         # The same without the copies of the project that scripts get.
         self._chosen: set[str] = set()
         self._add_worktree = cache(partial(worktree.add, self.project.bundle))
+        # The paths that scripts get besides their copy. `None`: no script runs in a copy.
+        self.filled: set[str] | None = None
         self._cells: Cells | None = None
         self._bare_names: set[str] = set()
         self.bare: list[tuple[dict[str, Any], Reach]] = []
@@ -255,8 +266,11 @@ class Compiler:
 
     def _add(self, call: Call, file: str) -> list[str]:
         if isinstance(file, worktree.Worktree):
-            paths = self._add_worktree(tuple(file.without))
+            is_in_place = folder_at(self.project.bundle.root).is_default if file.in_place is None else file.in_place
+            paths = self._add_worktree(tuple(file.without)) if file.is_kept or not is_in_place else []
             self.project.copied.update(paths)
+            if not is_in_place:
+                self.filled = {*(self.filled or ()), *file.without}
         else:
             paths = self.project.bundle.add(file, f"the file {file!r} of step {call.step.name}{call.place}")
             self._chosen.update(paths if file in call.step.files else ())

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from .templates import _MAX_EXPRESSION, literal
+from .workdir import is_in_place
 
 FILES, ORDER = "earlier_files", "earlier_order"
 # A field of a script's step until `connect` removes it: the paths for which `data` names a value of the run.
@@ -20,6 +21,7 @@ CHOSEN = "(chosen)"
 MAX_SCRIPTS = 100
 _MAX_ITERATIONS = 1_000
 REMEDY = "pass the files that it needs in `data`, and set inherit=False"
+SAME_MODE = "run all in place or all in copies, or set inherit=False"
 
 
 @dataclass(frozen=True)
@@ -76,7 +78,8 @@ class _Walk:
         self._scripts: dict[int, Earlier] = {}
         # The steps whose files no script gets, with their descriptions.
         self._hidden: dict[int, str] = {}
-        self._searches: set[str] = set()
+        self._searches: dict[str, int] = {}
+        self._in_place: set[int] = set()
         self._lengths: dict[int, int] = {}
         # The first step for each warning.
         self.lacks: dict[str, str] = {}
@@ -106,17 +109,27 @@ class _Walk:
         self, number: int, step: dict[str, Any], before: frozenset[int], loops: tuple[int, ...], repeats: bool
     ) -> frozenset[int]:
         name, chosen = step["name"], step.pop(CHOSEN, None)
-        if chosen is not None:
+        if is_in_place(step):
+            if chosen is not None and before - self._in_place:
+                self.lacks.setdefault(f"earlier scripts in copies; {SAME_MODE}", name)
+            self._in_place.add(number)
+            if not hands_on(step):
+                self._hidden[number] = f"step {name}, which runs in place without `keep`"
+                return before | {number}
+        elif chosen is not None:
             if repeats:
                 self.lacks.setdefault(f"earlier rounds; use `while` in a dynamic workflow, or {REMEDY}", name)
             self._give(step, before, loops, chosen)
-        is_best = step["kind"] == {"builtin": "best_trial"} and step["inputs"]["of"][3:-2].strip() in self._searches
+        searched = step["inputs"]["of"][3:-2].strip() if step["kind"] == {"builtin": "best_trial"} else ""
+        is_best = searched in self._searches
+        if is_best and self._searches[searched] in self._in_place:
+            self._in_place.add(number)
         if _calls_scripts(step):
             self._hidden[number] = f"the workflow {name}"
             if before:
                 self.lacks.setdefault("its caller's scripts; pass them as parameters, or call a plain function", name)
         elif hands_on(step) and "search" in step:
-            self._searches.add(name)
+            self._searches[name] = number
             return before
         elif hands_on(step) or is_best:
             self._scripts[number] = Earlier(number, name, before, loops)

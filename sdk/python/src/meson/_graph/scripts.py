@@ -11,23 +11,23 @@ from typing import Any
 from .. import MesonError, flow
 from .._runtime.context import caller
 from .._runtime.warning import warn_user
+from .._scripts import in_place, words
 from .._shipping.worktree import Worktree
-from ..options import missing_defaults, word
-from ..placeholders import Computed, Placeholder, Text, text, user_line
+from ..options import missing_defaults
+from ..placeholders import Placeholder, user_line
 from ..steps import Step
 from . import inheritance, workdir
 from .programs import File, add_step, name_of
-from .templates import ProjectFile, literal
+from .templates import ProjectFile
 
 # The arguments of `search`, with their defaults.
 SEARCH: dict[str, Any] = dict(Step.search.__kwdefaults__ or {})
 _COMPARE_TIMES = ("make", "snakemake", "ninja")
-# Writes a value of the run as Python writes a constant.
-_AS_PYTHON = '{0} == true ? "True" : {0} == false ? "False" : {0} == null ? "None" : {0}'
+_NEED_COPY = ("cache", "checkpoint", "image")
 
 
 class Script:
-    """A program that runs in a copy of the project. Its output `files` has the files that it has written.
+    """A program that runs in a copy of the project, or in place. Its output `files` has the files that it keeps.
 
         train = meson.Script("train.py", ["--epochs", 3], resources={"gpus": 1})
 
@@ -37,7 +37,9 @@ class Script:
     Args:
         program: A file for `python3`, or a list with a program and its first arguments.
         flag_format: How the program gets a flag. A space separates two arguments.
-        options: The arguments of `@step`, and `keep`, `checkpoint`, `data` and `inherit`.
+        placeholders: Whether the command places its flags itself, with `{lr}`, `{--augment}` and `{trial}`.
+        options: The arguments of `@step`, and `keep`, `checkpoint`, `data`, `inherit`, `resume`, `in_place` and
+            `keep_code`.
     """
 
     def __init__(
@@ -46,6 +48,7 @@ class Script:
         args: Sequence[object] = (),
         *,
         flag_format: str = "--{name}={value}",
+        placeholders: bool = False,
         **options: Any,
     ) -> None:
         if isinstance(args, str) or not program:
@@ -60,8 +63,12 @@ class Script:
             file = next((it for it in map(str, program) if re.fullmatch(r"[\w./-]+\.(py|sh|R)", it)), "")
             self._argv = [*program, *args]
         self.__name__ = name_of(file)[:60] or "command"
+        self._file = file
         self._format = flag_format
-        self._options: dict[str, Any] = {"keep": ["."], **options}
+        self._has_placeholders = placeholders
+        # Whether a search gives each trial its number.
+        self.numbers_trials = placeholders and words.has_placeholder(self._argv, "trial")
+        self._options = options
         self._fixed: dict[str, object] = {}
 
     def __repr__(self) -> str:
@@ -74,19 +81,44 @@ class Script:
             return running.call(self, (), flags)
         defaults = missing_defaults(flow.recording().defaults, self._options)
         defaults.pop("warm", None)
-        options = {**self._options, **defaults, "files": [*self.files(), *defaults.get("files", ())]}
-        argv = [it if isinstance(it, ProjectFile) else _argument("args", it) for it in self._argv]
-        argv += [_flag(form, name, value) for name, value in flags.items() for form in self._format.split()]
-        if type(self._argv[0]) is str and self._argv[0] in _COMPARE_TIMES and not options.get(workdir.IN_PLACE):
-            warn_user(
-                f"{self._argv[0]} compares the times of files, which the copy of the project does not keep, so it may "
-                "skip work; use --in-place, or add its targets to .gitignore"
-            )
+        options, folder = {**self._options, **defaults, "files": self.files()}, self._folder()
+        given = self._argv
+        if folder:
+            given = [it.path if isinstance(it, ProjectFile) else it for it in given]
+            options = _in_place(options, folder)
+        else:
+            options = {"keep": ["."], **options, "files": [*options["files"], *defaults.get("files", ())]}
+            if type(given[0]) is str and given[0] in _COMPARE_TIMES:
+                warn_user(
+                    f"{given[0]} compares the times of files, which the copy of the project does not keep, so it may "
+                    "skip work; use --in-place, or add its targets to .gitignore"
+                )
+        if self._has_placeholders:
+            argv, variables = words.placed(given, flags)
+        else:
+            argv, variables = words.appended(given, flags, self._format), {}
+        if options.pop("resume", False):
+            variables["MESON_RESUMES"] = "1"
+        if variables:
+            options["env"] = {**(options.get("env") or {}), **variables}
         inherits = options.pop("inherit", True)
+        options = {name: it for name, it in options.items() if name not in ("in_place", "keep_code")}
         call = add_step("script", {"command": {"argv": argv}}, options, self.__name__)
         if inherits:
             call.fields[inheritance.CHOSEN] = workdir.chosen(options)
         return Placeholder(call)
+
+    def _folder(self) -> in_place.Folder | None:
+        """Returns the folder in which it runs. `None`: it runs in a copy."""
+        wish = self._options.get("in_place")
+        if wish is not None and not isinstance(wish, bool):
+            raise MesonError(f"cannot use in_place={wish!r}{user_line()}; write True or False")
+        folder = None if wish is False else in_place.current(self._file)
+        return folder if folder and (wish or folder.is_default) else None
+
+    def _turns(self, max_parallel: int | None) -> int | None:
+        """Programs in one folder would overwrite each other's files."""
+        return 1 if max_parallel is None and self._folder() else max_parallel
 
     def start(self, /, **flags: object) -> Any:
         """Starts the program in a dynamic workflow, and returns a future."""
@@ -96,9 +128,10 @@ class Script:
 
     def files(self) -> list[str]:
         """Returns the `files` of its steps: the project, and those that the user has added."""
-        if self._options.get(workdir.IN_PLACE):
-            return []
         project, added = Worktree("."), self._options.get("files") or []
+        if self._folder():
+            project.in_place, project.is_kept = True, bool(self._options.get("keep_code"))
+            return [project] if project.is_kept else []
         project.without = workdir.linked(self._options)
         if isinstance(added, str):
             raise MesonError(f'cannot use files = {added!r}{user_line()}: it must be a list, like files=["..."]')
@@ -112,7 +145,7 @@ class Script:
             return running.call(
                 self.map, (), dict(flags, max_parallel=max_parallel, max_failures=max_failures, zip=zip)
             )
-        with flow.ForEach(flags, max_parallel, max_failures, zip) as variables:
+        with flow.ForEach(flags, self._turns(max_parallel), max_failures, zip) as variables:
             values = iter(variables if len(flags) > 1 else [variables])
             return self(**{name: next(values) for name in flags})
 
@@ -122,6 +155,7 @@ class Script:
             raise MesonError(f"unknown argument {name!r} of search(){user_line()}; use one of {', '.join(SEARCH)}")
         if running := caller():
             return running.call(self.search, (space,), options)
+        options["max_parallel"] = self._turns(options.get("max_parallel"))
         return flow.recording().search(self, space, {**SEARCH, **options})
 
     def partial(self, /, **flags: object) -> Script:
@@ -137,22 +171,15 @@ class Script:
         return changed
 
 
-def _flag(form: str, name: str, value: object) -> object:
-    if not name or (name.startswith("-") and form.startswith("-")):
-        raise MesonError(f"cannot use the flag {name!r}{user_line()}; write its name without the dashes")
-    before, found, after = (part.replace("{name}", name) for part in form.partition("{value}"))
-    return _argument(name, text(before, value, after) if found else before)
-
-
-def _argument(name: str, value: object) -> object:
-    """Returns one argument of the program. No text in it is a template."""
-    recording = flow.recording()
-    parts: list[object] = []
-    for part in map(recording.separate, value.parts if isinstance(value, Text) else [value]):
-        if isinstance(part, Placeholder):
-            parts.append(Placeholder(Computed(_AS_PYTHON, str, [part])))
-        else:
-            written = str(part if part is None or isinstance(part, bool) else word(name, part))
-            parts.append(f"{parts.pop()}{written}" if parts and isinstance(parts[-1], str) else written)
-    # A dynamic workflow passes all texts as values.
-    return Text([literal(it) if isinstance(it, str) and not recording.is_dynamic else it for it in parts])
+def _in_place(options: dict[str, Any], folder: in_place.Folder) -> dict[str, Any]:
+    """Returns the options of a step in the folder. Meson writes nothing there, and the folder has its data already."""
+    needs_copy = [it for it in _NEED_COPY if options.get(it)] + ["data"] * isinstance(options.get("data"), Mapping)
+    for name in needs_copy:
+        raise MesonError(
+            f"cannot use `{name}` in place{user_line()}: it needs a copy of the folder; remove it, or run in a copy "
+            "with --copy or in_place=False"
+        )
+    place = {"path": folder.path, "inode": folder.inode}
+    if options.pop(workdir.IS_REUSABLE, True):
+        place["is_reusable"] = True
+    return {**options, "data": None, "cold": True, workdir.IN_PLACE: place}

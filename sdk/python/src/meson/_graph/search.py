@@ -25,6 +25,8 @@ def add_search(step: Step[Any, Any], space: Mapping[str, object], options: dict[
         settings, over = _settings(options), _values(space, options)
     except MesonError as error:
         raise MesonError(f"cannot call {step.__name__}.search(){user_line()}: {error}") from None
+    if getattr(step, "numbers_trials", False):
+        over.setdefault("trial", range(options["trials"]))
     with flow.sequence():
         with flow.ForEach(over, options["max_parallel"], options["max_failures"], zip=True) as variables:
             trial = source_of(step(**dict(zip(over, variables if len(over) > 1 else [variables]))))

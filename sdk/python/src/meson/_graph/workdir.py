@@ -14,8 +14,8 @@ from ..placeholders import Placeholder, user_line
 from .templates import literal
 
 _VARIABLE, _OUTPUT = "MESON_WORKDIR", "files"
-# The options for `mesonctl run` with `--in-place`, which has the folder, and with `--promote`.
-IN_PLACE, NEEDS_FILES = "(in place)", "(needs files)"
+# Options that Meson sets: the folder of a script in place, whether its result can be reused, and `--promote`.
+IN_PLACE, IS_REUSABLE, NEEDS_FILES = "(in place)", "(is reusable)", "(needs files)"
 
 
 def linked(options: Mapping[str, Any]) -> list[str]:
@@ -38,6 +38,11 @@ def chosen(options: Mapping[str, Any]) -> list[str]:
     return [path for path, value in zip(_paths("data", data), values) if isinstance(value, Placeholder)]
 
 
+def is_in_place(step: Mapping[str, Any]) -> bool:
+    """Takes the fields of a step."""
+    return '"in_place": {' in str(step.get("env", {}).get(_VARIABLE))
+
+
 def lower(options: dict[str, Any]) -> dict[str, Any]:
     """Replaces the three arguments by a variable, inputs and an output."""
     links, options = linked(options), dict(options)
@@ -45,7 +50,7 @@ def lower(options: dict[str, Any]) -> dict[str, Any]:
     keep, data = _paths("keep", options.pop("keep", None)), options.pop("data", None) or ()
     settings: dict[str, object] = {"needs_files": True} if options.pop(NEEDS_FILES, False) else {}
     if folder := options.pop(IN_PLACE, None):
-        settings["in_place"], keep = {"path": folder, "inode": os.stat(folder).st_ino}, []
+        settings["in_place"] = folder
     if options.pop("checkpoint", None):
         settings["checkpoint"] = links[-1]
         keep.append(links.pop())

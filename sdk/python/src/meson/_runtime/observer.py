@@ -10,6 +10,12 @@ Each process appends entries to the file `reads` in its task folder: a letter, a
     l      it has listed the variables                    n      it has imported a library that reads files natively
     !      entries are missing                            d      the stamp of a file of SQLite, a colon, and its path
 
+A script also reports where it meets the limits of its copy. These paths start at the working directory.
+
+    m      a path that it has missed                      L      a folder that it has listed
+    o      a path above the copy that it has written      u      it has missed a path with `..`
+    c      it has used the copy of another attempt
+
 crates/executor/src/attempt/reads has the other side, and sees for itself which files of the project are opened.
 Any name may be a secret. The executor hides it in the record, and overwrites this file.
 """
@@ -34,18 +40,22 @@ _MAX_CHARACTERS = 1 << 23
 _PATH_MAX, _NAME_MAX = 4096, 255
 # The limit for each kind of change. They are only samples.
 _MAX_CHANGES = 1_000
+_MAX_MISSES = 4_000
 _TOO_LONG = 1 << 27
 _LIBRARY = os.path.join(os.path.dirname(__file__), "")
 _STANDARD = os.path.join(os.path.dirname(os.__file__), "")
 # These differ between the machines of a cluster.
 _SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/lib/", "/lib64/", "/bin/", "/usr/lib", "/usr/share/", "/usr/bin/")
 _STARTS = ("subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn", "pty.spawn")
+# Their programs, like `uname -p` at the import of h5py, only describe the machine.
+_ASK_THE_SYSTEM = ("platform", "ctypes.util")
 # Their native code opens files.
 _NATIVE = {"h5py", "tables", "netCDF4", "duckdb", "_duckdb", "cv2", "safetensors", "lightgbm", "xgboost", "catboost"}
 _NATIVE |= {"tensorflow", "onnxruntime", "faiss", "lmdb", "rasterio", "osgeo", "fiona", "pyogrio", "soundfile", "av"}
 _NATIVE |= {"tokenizers", "sentencepiece", "fasttext", "llama_cpp", "SimpleITK", "apsw", "_dbm", "_gdbm", "pyarrow._fs"}
 _WRITES = os.O_WRONLY | os.O_RDWR
 _open, _stat = os.open, os.stat
+_MAKEDIRS = getattr(os.makedirs, "__code__", None)
 
 
 def _package_start(path: str) -> int:
@@ -58,6 +68,32 @@ def _is_path(text: str) -> bool:
     if len(text) >= _PATH_MAX or "\0" in text:
         return False
     return len(text) <= _NAME_MAX or max(map(len, text.split("/"))) <= _NAME_MAX
+
+
+def _exists(path: str) -> bool:
+    try:
+        return bool(_stat(path))
+    except OSError:
+        return False
+
+
+def _is_in_copy(path: str) -> bool:
+    """The copy of an attempt is `tasks/RUN.STEP.ATTEMPT/work` on each agent."""
+    for rest in path.split("/tasks/")[1:]:
+        task, _, below = rest.partition("/")
+        if task.count(".") >= 2 and f"{below}/".startswith("work/"):
+            return True
+    return False
+
+
+def _is_making_folders() -> bool:
+    """`os.makedirs` looks for the parents of a new folder."""
+    frame: FrameType | None = sys._getframe(1)
+    for _ in range(5):
+        frame = frame and frame.f_back
+        if frame and frame.f_code is _MAKEDIRS:
+            return True
+    return False
 
 
 def _real_root(root: str) -> str:
@@ -82,6 +118,9 @@ class Observer:
         self._entries: dict[str, set[str]] = {}
         self._packages: tuple[str, ...] = ()
         self._changes = {"w": 0, "a": 0, "x": 0}
+        # The folders of all tasks, if the step is a script.
+        self._tasks: tuple[str, ...] = ()
+        self._misses = 0
         self._characters = 0
         self._databases: set[str] = set()
 
@@ -90,6 +129,7 @@ class Observer:
             roots = {root, _real_root(root)}
             self._work = tuple(f"{it}/work/" for it in roots)
             self._ignored += tuple(f"{it}/" for it in roots)
+            self._tasks = tuple(f"{os.path.dirname(it)}/" for it in roots if "MESON_WORKDIR" in os.environ)
             self._file = f"{root}/reads"
             self._write("\0".join(self._seen))
 
@@ -130,13 +170,15 @@ class Observer:
     def note_path(self, kind: str, given: Any, end: str = "") -> None:
         """`end` is `/` for a listing, and `/**` for all files below a folder."""
         try:
-            path = os.fsdecode(given)
+            path = written = os.fsdecode(given)
             if not _is_path(path):
                 return
             if not path.startswith("/") or "/." in path or "//" in path or path.endswith("/"):
                 path = os.path.abspath(path)
         except (TypeError, ValueError, OSError):
             return
+        if self._tasks and kind != "x" and self._misses < _MAX_MISSES:
+            self._note_limit(kind, path, end, written.startswith("..") or "/../" in written)
         if f"{path}/".startswith(self._work):
             work = next(it for it in self._work if f"{path}/".startswith(it))
             if kind in "rp" and (end or len(path) > len(work)) and not path.startswith(self._trees):
@@ -150,6 +192,29 @@ class Observer:
         # What the step has created is not its input.
         elif not path.startswith(self._trees) and f"w{path}" not in self._seen:
             self._note_read(kind, path, 0, end)
+
+    def _note_limit(self, kind: str, path: str, end: str, has_dots: bool) -> None:
+        """Notes what may be different in the real folder of a script."""
+        work = next((it for it in self._work if f"{path}/".startswith(it)), "")
+        # The folder above the copy has the files of Meson.
+        is_above = not work and any(path.startswith(os.path.dirname(it[:-1])) for it in self._tasks)
+        if not work and _is_in_copy(path):
+            entries = ["c"]
+        elif not (work or is_above):
+            return
+        elif kind in "wa":
+            is_beside = path.startswith(self._tasks) and not path.startswith(self._ignored)
+            entries = [f"o{self._relative(path)}"] * (is_above and (has_dots or is_beside))
+        elif _exists(path):
+            entries = [f"L{path[len(work) :]}"] * bool(work and end)
+        else:
+            entries = [] if _is_making_folders() else [f"m{self._relative(path)}", *["u"] * (is_above and has_dots)]
+        for entry in entries:
+            self._misses += entry not in self._seen
+            self.note(entry)
+
+    def _relative(self, path: str) -> str:
+        return min((os.path.relpath(path, it) for it in self._work), key=len)
 
     def _note_read(self, kind: str, path: str, start: int, end: str) -> None:
         """`start` is the length of the part that an entry leaves out."""
@@ -243,6 +308,13 @@ class Observer:
             self.note_path("x", source)
             self.note_path("w", target)
 
+    def _started(self, *_: object) -> None:
+        frame = sys._getframe(1).f_back
+        while frame and frame.f_globals.get("__name__") == "subprocess":
+            frame = frame.f_back
+        if not frame or frame.f_globals.get("__name__") not in _ASK_THE_SYSTEM:
+            self.note("s")
+
     def install(self) -> None:
         """See https://docs.python.org/3/library/audit_events.html. The events that begin with `meson.` are our own."""
         handlers: dict[str, Callable[..., object]] = {
@@ -258,7 +330,7 @@ class Observer:
             "meson.parameter": lambda name: self.note("vMESON_PARAM_" + name.upper().replace("-", "_")),
             **dict.fromkeys(("os.listdir", "os.scandir"), self._listed),
             **dict.fromkeys(("os.remove", "os.rmdir", "shutil.rmtree"), self._removed),
-            **dict.fromkeys(_STARTS, lambda *_: self.note("s")),
+            **dict.fromkeys(_STARTS, self._started),
         }
 
         def hook(event: str, arguments: tuple[Any, ...]) -> None:

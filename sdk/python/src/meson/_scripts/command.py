@@ -16,15 +16,15 @@ from .._graph.compiler import Compiled
 from .._graph.scripts import SEARCH, Script
 from .._graph.templates import literal
 from .._shipping import revision
-from .._shipping.ignored import Rules
 from ..options import cron, gang, secret
 from ..placeholders import Place, at_line
 from ..workflows import Workflow
+from . import in_place
 
 # See `MAX_TAG_BYTES` in crates/core/src/run/record.rs.
 _MAX_TAG_BYTES = 256
 _OF_WORKFLOW = ("owner", "region", "residency", "replication", "retention")
-_NEED_COPY = {"cache", "checkpoint", "data", "files", "image", "keep"}
+_RETRIES_FOR_RESUME = 3
 _RANGE = re.compile(r"(uniform|log_uniform|integers)\(([^,]*),([^,]*)\)")
 
 
@@ -44,14 +44,17 @@ def compile(request: dict[str, Any]) -> Compiled:
     if request.get("schedule") is not None:
         of_workflow["schedule"] = cron(request["schedule"])
     options[workdir.NEEDS_FILES] = request.get("promote") is not None
-    if request.get("in_place"):
-        for name in options.keys() & _NEED_COPY:
-            raise MesonError(f"cannot use `{name}` with --in-place: it needs a copy of the folder; remove one of them")
-        options.update({workdir.IN_PLACE: os.getcwd(), "cold": True})
+    options["in_place"] = _is_in_place(request)
+    if options["in_place"]:
+        # A single command has nothing to reuse but itself, and its user wants it to run.
+        options[workdir.IS_REUSABLE] = bool(space)
+        options.setdefault("keep", ["."] if options[workdir.NEEDS_FILES] else [])
 
     def command() -> None:
         script = Script(request["command"], **options)
-        result = script.search(space, **search).files if space else script()
+        result = script.search(space, **search) if space else script()
+        if space and request.get("promote") is not None:
+            result = result.files
         if request.get("promote") is not None:
             promote(result, request["promote"])
 
@@ -61,26 +64,33 @@ def compile(request: dict[str, Any]) -> Compiled:
         return Workflow(command, {"name": name, **of_workflow}, {}).compile()
 
 
-def tags(command: list[str]) -> dict[str, str]:
+def _is_in_place(request: dict[str, Any]) -> bool:
+    return bool(request["in_place"] or (not request["copy"] and in_place.folder_at(os.getcwd()).is_default))
+
+
+def tags(request: dict[str, Any]) -> dict[str, str]:
     """Returns the command, the git commit, and whether the folder differs from that commit."""
-    found = {"command": shlex.join(command)}
+    found = {"command": shlex.join(request["command"])}
     if len(encoded := found["command"].encode()) > _MAX_TAG_BYTES:
         found["command"] = encoded[: _MAX_TAG_BYTES - 3].decode(errors="ignore") + "..."
+    if _is_in_place(request):
+        found["code_digest"] = revision.code_digest(".", " ".join(request["command"]).split())
     return {**found, **revision.tags(".")}
 
 
-def unsent(request: dict[str, Any]) -> list[str]:
-    """Returns the ignored paths that the command does not get, without environments and the folders of tools."""
-    if request.get("in_place"):
-        return []
-    given = tuple(f"{it}/" for it in [*workdir.linked(request), "meson-files"])
-    paths = [it for it in Rules(".").left_out() if not f"{it}/".startswith(given)]
-    return [it for it in paths if not re.search(r"(^|/)(\.|__pycache__)", it) and not os.path.exists(f"{it}pyvenv.cfg")]
+def script_of(command: list[str]) -> str:
+    """Returns the word that tells a command from others: its script, its module, its target, or its program."""
+    words = " ".join(command).split()
+    scripts = [os.path.basename(it) for it in words if re.fullmatch(r"[\w./-]+\.(py|sh|R|ipynb)", it)]
+    modules = [name for flag, name in zip(words, words[1:]) if flag == "-m"]
+    plain = [it for it in words[:2] if re.fullmatch(r"[\w/][\w./-]*", it)]
+    return [*scripts, *modules, *plain[::-1], ""][0]
 
 
 def _options(request: dict[str, Any]) -> dict[str, Any]:
     # As in a shell, the command starts a new process, and an error ends it.
-    options: dict[str, Any] = {"retries": 0, "cold": True}
+    options: dict[str, Any] = {"retries": _RETRIES_FOR_RESUME if request["resume"] else 0, "cold": True}
+    options.update({it: True for it in ("resume", "keep_code", "placeholders") if request[it]})
     options.update({name: _json(text) for name, text in _pairs(request, "option").items()})
     if "gang" in options:
         options["gang"] = gang(options["gang"])

@@ -50,6 +50,11 @@ def is_versioned(folder: str) -> bool:
     return top is not None and (top == real or not git(str(real.parent), "check-ignore", f"./{real.name}"))
 
 
+def top_of(folder: str) -> str:
+    """Returns the top of the repository that has a folder. Empty: there is none, or it ignores the folder."""
+    return str(_repository(Path(folder).resolve())) if is_versioned(folder) else ""
+
+
 class Rules:
     """The rules for a project, and for the places to which its links lead."""
 
@@ -61,15 +66,6 @@ class Rules:
         """Returns the paths in a folder that are not ignored. The caller looks into those that are folders."""
         listed = self._ask(folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
         return sorted(set(os.listdir(folder)) - {".git"} if listed is None else {it.rstrip("/") for it in listed})
-
-    def left_out(self) -> list[str]:
-        """Returns the ignored paths of the project. A folder ends with `/`, and stands for its content."""
-        flags = "--others", "--ignored", "--exclude-standard", "--directory"
-        found: list[str] = []
-        for path in sorted(self._ask(str(self._root), "ls-files", "-z", *flags) or ()):
-            if not (found and found[-1].endswith("/") and path.startswith(found[-1])):
-                found.append(path.encode(errors="replace").decode())
-        return found
 
     def is_tracked(self, file: str) -> bool:
         return bool(self._ask(os.path.dirname(file), "ls-files", "-z", "--", os.path.basename(file)))

@@ -38,6 +38,7 @@ class Mentions:
         self.functions: list[FunctionType] = []
         self.steps: list[Any] = []
         self.workflows: list[Any] = []
+        self.scripts: list[Any] = []
         # Texts that look like the paths of scripts.
         self.files: set[str] = set()
         self._home = getattr(inspect.unwrap(function), "__globals__", None)
@@ -58,7 +59,7 @@ class Mentions:
             self.workflows.append(value)
             return [value.__wrapped__] if value.is_dynamic else []
         if (scripts := sys.modules.get("meson._graph.scripts")) and isinstance(value, scripts.Script):
-            self.files.update(value.files())
+            self.scripts.append(value)
             return []
         if isinstance(value, (dict, list, tuple, set, frozenset)):
             if self._enters_steps and len(value) > _MAX_ITEMS:
@@ -140,7 +141,11 @@ def _files(function: FunctionType) -> Iterator[str]:
     for node in _nodes(function):
         if isinstance(node, ast.Call):
             if syntax.dotted(node.func)[-1:] == ("Script",):
-                yield Worktree(".")
+                given = {it.arg: getattr(it.value, "value", None) for it in node.keywords}
+                project = Worktree(".")
+                project.in_place = given.get("in_place", None if None not in given else False)
+                project.is_kept = bool(given.get("keep_code"))
+                yield project
             # `meson.start(meson.python, "a.py")` names the program in its first argument.
             words = [node.func, *node.args]
             named = [then for first, then in zip(words, words[1:]) if _PROGRAMS.intersection(syntax.dotted(first)[-1:])]

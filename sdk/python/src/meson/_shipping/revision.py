@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 from collections.abc import Sequence
@@ -16,6 +17,8 @@ from .ignored import git, is_versioned
 _MAX_TAGS = 32
 # Other ignored files count as data, which a commit need not contain.
 _CODE = (".py", ".star", ".sh", ".r", ".sql")
+_SETTINGS = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin", "makefile")
+_MAX_DIGESTED = 5_000
 _STATUS = ("--no-optional-locks", "status", "--porcelain=v2", "--branch", "--no-ahead-behind", "-unormal", ".")
 
 
@@ -28,6 +31,22 @@ def tags(folder: str, code: Sequence[str] = ()) -> dict[str, str]:
             is_dirty = is_dirty or _has_ignored_code(folder, code)
             return {"git_commit": commit[1], "git_dirty": "true" if is_dirty else "false"}
     return {}
+
+
+def code_digest(folder: str, words: Sequence[str]) -> str:
+    """Returns a digest of the code and settings in a folder: those that git tracks, and those that `words` name."""
+    try:
+        paths = git(folder, "ls-files", "-z").split("\0") if is_versioned(folder) else os.listdir(folder)
+    except MesonError:
+        paths = os.listdir(folder)
+    paths = sorted({it for it in [*paths, *words] if it.lower().endswith((*_CODE, *_SETTINGS))})
+    digest = hashlib.sha256()
+    for path in paths[:_MAX_DIGESTED]:
+        with suppress(OSError, ValueError):
+            if os.path.isfile(file := os.path.join(folder, path)):
+                with open(file, "rb") as opened:
+                    digest.update(os.fsencode(f"{path}\0") + hashlib.sha256(opened.read()).digest())
+    return digest.hexdigest()[:16]
 
 
 def _has_ignored_code(folder: str, code: Sequence[str]) -> bool:

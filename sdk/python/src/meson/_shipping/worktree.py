@@ -24,6 +24,10 @@ class Worktree(str):
 
     # The paths that the step gets in another way.
     without: Sequence[str] = ()
+    # Whether its script runs in place, and so needs no copy. `None`: the project decides.
+    in_place: bool | None = False
+    # Whether it is sent even then, so that the run shows its code.
+    is_kept = False
 
 
 def add(bundle: Bundle, without: Sequence[str]) -> list[str]:

@@ -26,14 +26,15 @@ pub(crate) async fn resolve(
     name: &str,
     purpose: Purpose,
 ) -> Result<String, Failure> {
-    resolve_in(client, name, None, purpose).await
+    resolve_in(client, name, None, None, purpose).await
 }
 
-/// Does the same. With a `workflow`, `last` is a run of that workflow.
+/// Does the same. With a `workflow`, `last` is a run of that workflow, and preferably of the `script`.
 pub(crate) async fn resolve_in(
     client: &Client,
     name: &str,
     workflow: Option<&str>,
+    script: Option<&str>,
     purpose: Purpose,
 ) -> Result<String, Failure> {
     for part in name.splitn(2, '@') {
@@ -50,6 +51,7 @@ pub(crate) async fn resolve_in(
         ("partial", (purpose == Purpose::Read).to_string()),
     ];
     query.extend(workflow.map(|it| ("workflow", it.to_owned())));
+    query.extend(script.map(|it| ("script", it.to_owned())));
     let FoundRun { id, missing } = match client.get("/v1/run-name", &query).await {
         Err(failure) if failure.is_unknown_route() => {
             return release_5::resolve(client, name, workflow).await;

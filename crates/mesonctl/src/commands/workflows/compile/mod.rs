@@ -77,9 +77,12 @@ pub(crate) async fn compile(
     client: &Client,
     file: &Path,
     params: Option<&[(String, String)]>,
+    has_key: bool,
 ) -> Result<Workflow, Failure> {
     if let Some((file, name)) = python_file(file).filter(|(file, _)| !is_language(file)) {
-        let answer = python::ask(&json!({ "file": file, "workflow": name, "params": params }))?;
+        let request =
+            json!({ "file": file, "workflow": name, "params": params, "has_key": has_key });
+        let answer = python::ask(&request)?;
         let workflow = answer.map(packed).ok_or_else(|| {
             Failure::input(format!(
                 "cannot compile {file}: there is no python3, version 3.9 or later, in the PATH; activate the environment of your project"

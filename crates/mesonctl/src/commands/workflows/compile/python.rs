@@ -54,6 +54,9 @@ pub(crate) struct Answer {
     /// For a command: the paths that are not sent, because git ignores them.
     #[serde(default)]
     pub(crate) ignored: Vec<String>,
+    /// For a command: the word that identifies its script.
+    #[serde(default)]
+    pub(crate) script: Option<String>,
     /// A warning for a deployment, which names the data that it stores.
     #[serde(default)]
     pub(crate) frozen: Option<String>,

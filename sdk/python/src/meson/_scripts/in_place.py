@@ -1,0 +1,81 @@
+"""Decides whether a script runs in the folder of its project, and finds that folder."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import warnings
+from functools import cache
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from .. import MesonError, flow
+from .._shipping.targets import home_of
+
+_TABLE = re.compile(r"\s*\[+([^\]=]+)\]+\s*(#.*)?")
+_SETTING = re.compile(r"""\s*([\w.\-"' ]+)=\s*([^#]*?)\s*(#.*)?""")
+
+
+class Folder(NamedTuple):
+    path: str
+    # Another folder with the same path, as on a machine without the mount, has another number.
+    inode: int
+    # Whether its scripts run in place, unless they say otherwise.
+    is_default: bool
+
+
+def folder_at(path: str) -> Folder:
+    return Folder(path, os.stat(path).st_ino, _is_default(Path(path)))
+
+
+def current(file: str = "") -> Folder | None:
+    """Returns the folder for a script of the recorded workflow. `None`: an earlier release has submitted it."""
+    recording = flow.recording()
+    if recording.folder and "MESON_CATALOG" in os.environ:
+        return _of_catalog()
+    home = recording.folder or home_of(recording.workflows[0])
+    # As for a copy, the project around `src` is used if only it has the file.
+    is_around = home.startswith(os.path.join(os.getcwd(), "")) and os.path.exists(file)
+    return folder_at(os.getcwd() if is_around and not os.path.exists(os.path.join(home, file)) else home)
+
+
+@cache
+def _of_catalog() -> Folder | None:
+    """A dynamic function runs on an agent, so the machine of the user has looked."""
+    catalog: dict[str, Any] = json.loads(
+        Path(os.environ["MESON_SANDBOX"], "work", os.environ["MESON_CATALOG"]).read_bytes()
+    )
+    return Folder(*catalog["place"]) if "place" in catalog else None
+
+
+def _is_default(start: Path) -> bool:
+    """Reads the nearest `pyproject.toml` of the repository."""
+    for folder in [start, *start.parents]:
+        if os.path.isfile(folder / "pyproject.toml"):
+            return _read(folder / "pyproject.toml")
+        if os.path.lexists(folder / ".git"):
+            break
+    return False
+
+
+def _read(file: Path) -> bool:
+    """Reads lines, because Python before 3.11 has no parser for TOML."""
+    try:
+        lines = file.read_text(encoding="utf-8-sig", errors="replace").splitlines()
+    except OSError:
+        return False
+    table, is_set = "", False
+    for number, line in enumerate(lines, 1):
+        if found := _TABLE.fullmatch(line):
+            table = f"{found[1]}."
+        elif found := _SETTING.fullmatch(line):
+            key = re.sub(r"""["'\s]""", "", table + found[1]).replace("_", "-")
+            if key == "tool.meson.in-place" and found[2] not in ("true", "false"):
+                raise MesonError(f"cannot read line {number} of {file}: write in-place = true, or in-place = false")
+            if key == "tool.meson.in-place":
+                is_set = found[2] == "true"
+            elif f"{key}.".startswith("tool.meson."):
+                remedy = "write the line in-place = true below [tool.meson]"
+                warnings.warn(f"Meson ignores line {number} of {file}; {remedy}", stacklevel=1)
+    return is_set
