@@ -15,6 +15,23 @@ async function promote(page: Page, alias: string): Promise<string> {
   return shell(folder(), `python3 -c 'import meson; print((meson.alias("${alias}") / "model.txt").read_text())'`);
 }
 
+test("a command runs again with its own code and variables, beside a schedule", async ({ page }) => {
+  const project = folder({ "show.sh": 'echo "$1 for $TARGET"' });
+  shell(project, "TARGET=production mesonctl run --name again --schedule '0 6 1 6 *' -- sh show.sh nightly");
+  const first = shell(project, "TARGET=scratch mesonctl run --name again --detach -- sh show.sh experiment");
+  shell(project, "TARGET=other mesonctl run --name again -- sh show.sh other");
+  for (const expected of ["experiment for scratch", "nightly for production"]) {
+    await page.goto(`/runs/${first}`);
+    await page.getByRole("button", { name: "Run again…" }).click();
+    await expect(page.getByRole("dialog")).toContainText("sh show.sh experiment");
+    await expectAccessible(page);
+    if (expected.startsWith("nightly")) await page.getByLabel("Use the deployed version").check();
+    await page.getByRole("button", { name: "Start the run" }).click();
+    await expect(page).not.toHaveURL(new RegExp(first));
+    await expect(page.getByText(expected)).toBeVisible();
+  }
+});
+
 test("continue a failed script with the shown command, and promote it", async ({ page }) => {
   const project = folder({ "train.sh": `cat rowz.csv || exit\n${TRAIN}`, "rows.csv": "1", ".gitignore": "*.csv" });
   const commit = shell(project, `${COMMIT}; git rev-parse --short=8 HEAD`);

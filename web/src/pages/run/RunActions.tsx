@@ -17,7 +17,6 @@ export function RunActions({ run }: { run: RunDetail }) {
   const resume = api.useMutation("post", "/v1/runs/{run}/resume");
   const retry = api.useMutation("post", "/v1/runs/{run}/retry");
   const cancel = api.useMutation("post", "/v1/runs/{run}/cancel", { onSuccess: () => setOpen(undefined) });
-  const registered = api.useQuery("get", "/v1/workflows/{workflow}", { params: { path: { workflow: run.workflow } } });
 
   const isActive = !run.finished_at;
   const canRetry = ["failed", "cancelled", "stuck"].includes(run.state);
@@ -44,7 +43,7 @@ export function RunActions({ run }: { run: RunDetail }) {
           {run.paused ? "Resume" : "Pause"}
         </Button>
       )}
-      {registered.data && <Button onClick={() => setOpen("start")}>Run again…</Button>}
+      <Button onClick={() => setOpen("start")}>Run again…</Button>
       {canRetry && (
         <Button look={run.state === "failed" ? undefined : "primary"} busy={retry.isPending} onClick={startRetry}>
           Retry
@@ -55,7 +54,7 @@ export function RunActions({ run }: { run: RunDetail }) {
           Cancel…
         </Button>
       )}
-      {open === "start" && <StartForm workflow={run.workflow} values={run.params} onClose={() => setOpen(undefined)} />}
+      {open === "start" && <StartForm workflow={run.workflow} again={run} onClose={() => setOpen(undefined)} />}
       {open === "cancel" && (
         <Confirm
           title={`Cancel this run of ${run.workflow}`}

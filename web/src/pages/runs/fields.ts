@@ -1,6 +1,5 @@
 import type { RunDetail, RunScores, RunSummary } from "../../api/schema";
 import { flatten, formatReadable, numberOf, resultOf, withoutTags } from "../../parts/values";
-import { flagOf } from "./flags";
 import { STATISTICS, metricsOf } from "./scores";
 
 /** The parameters and results of a run that can be columns. A longer object is data. */
@@ -76,10 +75,7 @@ export function fieldsOf(runs: Experiment[]): Field[] {
   const ids = new Set(runs.flatMap((run) => [...(run.figures?.keys() ?? [])]));
   const own = [...ids].map((id): Field => {
     const title = id.replace(/^params\./, "");
-    if (title === id) return { id, title, group: "Results", valueOf: ({ figures }) => figures?.get(id) };
-    // A search has a flag as a parameter. A single run has it only in its command.
-    const valueOf = ({ figures }: Experiment) => figures?.get(id) ?? flagOf(figures?.get("params.command"), title);
-    return { id, title, group: "Parameters", valueOf };
+    return { id, title, group: title === id ? "Results" : "Parameters", valueOf: ({ figures }) => figures?.get(id) };
   });
   const isFilled = ({ valueOf }: Field) => runs.some((run) => valueOf(run) !== undefined);
   return [

@@ -1,44 +1,35 @@
 import { type FormEvent, useState } from "react";
 import { useLocation } from "wouter";
-import { api } from "../../api/client";
-import type { Param } from "../../api/schema";
+import type { Param, RunDetail } from "../../api/schema";
 import { Button } from "../Button";
 import { Dialog } from "../Dialog";
 import { Problem } from "../Problem";
 import { formatValue } from "../Json";
 import { withoutTags } from "../values";
 import { parseParam } from "./parseParam";
+import { useStart } from "./useStart";
 import "./start.css";
 
 interface Props {
   workflow: string;
-  /** Fills the form, to repeat an earlier run. */
-  values?: Record<string, unknown>;
+  /** The run to repeat. The new one gets its code, and its values fill the form. */
+  again?: RunDetail;
   onClose: () => void;
 }
 
-/** Starts a run of a registered workflow. The fields come from its parameters. */
-export function StartForm({ workflow, values = {}, onClose }: Props) {
+/** Starts a run of a registered workflow, or repeats a run. The fields come from the parameters. */
+export function StartForm({ workflow, again, onClose }: Props) {
   const [, navigate] = useLocation();
   const [wrong, setWrong] = useState<Record<string, string>>({});
-  const path = { workflow };
-  const registered = api.useQuery("get", "/v1/workflows/{workflow}", { params: { path } });
-  const version = registered.data?.version;
-  const detail = api.useQuery(
-    "get",
-    "/v1/workflows/{workflow}/versions/{version}",
-    { params: { path: { workflow, version: version ?? 0 } } },
-    { enabled: version !== undefined, staleTime: "static" },
-  );
-  const start = api.useMutation("post", "/v1/workflows/{workflow}/runs", {
-    onSuccess: ({ id }) => {
-      onClose();
-      navigate(`/runs/${id}`);
-    },
-    meta: { showsErrors: true },
+  const [wantsNewest, setWantsNewest] = useState(false);
+  const { definition, newest, start, isPending, error } = useStart(workflow, wantsNewest ? undefined : again, (id) => {
+    onClose();
+    navigate(`/runs/${id}`);
   });
 
-  const params = detail.data?.definition.params ?? [];
+  const values = again?.params ?? {};
+  const params = definition?.params ?? [];
+  const command = wantsNewest ? undefined : again?.tags?.command;
   const submit = (event: FormEvent<HTMLFormElement>) => {
     event.preventDefault();
     const form = new FormData(event.currentTarget);
@@ -54,28 +45,34 @@ export function StartForm({ workflow, values = {}, onClose }: Props) {
     setWrong(mistakes);
     const [first] = Object.keys(mistakes);
     if (first) (event.currentTarget.elements.namedItem(first) as HTMLElement).focus();
-    else start.mutate({ params: { path }, body: { version, params: given, force: form.has("force:") } });
+    else start(given, form.has("force:"));
   };
 
-  const error = registered.error ?? detail.error ?? start.error;
   return (
     <Dialog title={<>Run {workflow}</>} onClose={onClose}>
       <form onSubmit={submit} noValidate className="start">
         <div className="content">
-          {detail.data?.definition.doc && <p className="soft">{detail.data.definition.doc}</p>}
+          {definition?.doc && <p className="soft">{definition.doc}</p>}
+          {command && <code>{command}</code>}
           {params.map((param) => (
             <Field key={param.name} param={param} value={values[param.name]} mistake={wrong[param.name]} />
           ))}
-          {detail.data && params.length === 0 && <p className="muted">This workflow has no parameters.</p>}
+          {definition && !command && params.length === 0 && <p className="muted">This workflow has no parameters.</p>}
           {/* Names of parameters have no colon. */}
           <label className="check">
             <input type="checkbox" name="force:" /> Run all steps, even if their artifacts exist
           </label>
-          {error && <Problem error={error} />}
+          {again && newest !== undefined && newest !== again.version && (
+            <label className="check">
+              <input type="checkbox" checked={wantsNewest} onChange={(it) => setWantsNewest(it.target.checked)} /> Use
+              the deployed version {newest} instead of the code of this run
+            </label>
+          )}
+          {Boolean(error) && <Problem error={error} />}
         </div>
         <footer>
           <Button onClick={onClose}>Back</Button>
-          <Button type="submit" look="primary" busy={start.isPending || !detail.data}>
+          <Button type="submit" look="primary" busy={isPending || !definition}>
             Start the run
           </Button>
         </footer>

@@ -45,6 +45,7 @@ function ofCommand(run: Run, step: Step): Continuation {
   const flags = [...paths.values()].flatMap((path) => ["--data", path]);
   if (checkpoint) flags.push("--checkpoint", checkpoint);
   if (isInPlace) flags.push("--in-place");
+  if (step.env?.MESON_RESUMES) flags.push("--resume", "--keep-checkpoints");
   // A search adds its flags as expressions.
   const words = argvOf(step)
     .filter((word) => !/(?<!\$)\$\{\{/.test(word))
