@@ -35,12 +35,12 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let before = stored_bytes(&dev)?;
     for project in &projects {
         run(Command::new("git").args(["init", "--quiet"]).arg(project))?;
-        edit_and_start(&dev, plan, project, 0)?;
+        edit_and_start(&dev, plan, project, 0, &[])?;
     }
     let mut times: [Vec<Duration>; 2] = Default::default();
     for edit in 1..=EDITS {
         for (project, times) in projects.iter().zip(&mut times) {
-            times.push(edit_and_start(&dev, plan, project, edit)?);
+            times.push(edit_and_start(&dev, plan, project, edit, &[])?);
         }
     }
     let [empty, large] = times.map(|mut it| quantile(&mut it, 0.5));
@@ -63,11 +63,30 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
         ),
         "1.2",
     );
+    start_in_place(table, &dev, plan, &folder.path().join("with-data"))
+}
+
+fn start_in_place(table: &mut Table, dev: &Dev, plan: &Plan, project: &Path) -> anyhow::Result<()> {
+    run(Command::new("git").args(["init", "--quiet"]).arg(project))?;
+    write_files(&project.join("data"), ((100_000.0 * plan.work) as u64, 10))?;
+    let start = |edit| edit_and_start(dev, plan, project, edit, &["--in-place"]);
+    let mut times = (0..EDITS).map(start).collect::<anyhow::Result<Vec<_>>>()?;
+    table.add(
+        "start in place beside 100,000 data files",
+        format!("{} ms", quantile(&mut times, 0.5).as_millis()),
+        "500 ms",
+    );
     Ok(())
 }
 
 /// Returns the time from the start of `mesonctl run` to the first line of the script, by the times of two files.
-fn edit_and_start(dev: &Dev, plan: &Plan, project: &Path, edit: usize) -> anyhow::Result<Duration> {
+fn edit_and_start(
+    dev: &Dev,
+    plan: &Plan,
+    project: &Path,
+    edit: usize,
+    flags: &[&str],
+) -> anyhow::Result<Duration> {
     let (script, started) = (
         project.join("train.py"),
         project.with_extension(edit.to_string()),
@@ -76,7 +95,9 @@ fn edit_and_start(dev: &Dev, plan: &Plan, project: &Path, edit: usize) -> anyhow
     run(Command::new(plan.bin.join("mesonctl"))
         .current_dir(project)
         .env("MESON_URL", dev.url())
-        .args(["run", "--", "python3", "train.py"]))?;
+        .arg("run")
+        .args(flags)
+        .args(["--", "python3", "train.py"]))?;
     Ok(started
         .metadata()?
         .modified()?
