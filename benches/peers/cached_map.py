@@ -14,7 +14,6 @@ def read(folder: str, number: int) -> str:
     return Path(folder, str(number)).read_text()
 
 
-# It may get a worker that is left, whereas a check needs a new job.
 @step
 def nothing() -> None:
     pass
@@ -30,19 +29,20 @@ def one_task() -> None:
     nothing()
 
 
+def measure(work: str, submit: Callable[[], Run]) -> None:
+    start = time.monotonic()
+    submit().wait(show=False)
+    print(f"{work}\tMeson\t{time.monotonic() - start}", flush=True)
+
+
 def main(folder: str) -> None:
     numbers = list(range(round(1_000 * float(os.environ["MESON_BENCH_WORK"]))))
     for number in numbers:
         Path(folder, str(number)).write_text(str(number))
+    # It comes first, so that it needs a new job like a check, and gets no worker.
+    measure("run with one task", one_task.submit)
     cached_map.submit(folder=folder, numbers=numbers).wait(show=False)
-    starts: dict[str, Callable[[], Run]] = {
-        "cached map of 1,000 steps": lambda: cached_map.submit(folder=folder, numbers=numbers),
-        "run with one task": one_task.submit,
-    }
-    for work, submit in starts.items():
-        start = time.monotonic()
-        submit().wait(show=False)
-        print(f"{work}\tMeson\t{time.monotonic() - start}", flush=True)
+    measure("cached map of 1,000 steps", lambda: cached_map.submit(folder=folder, numbers=numbers))
 
 
 if __name__ == "__main__":
