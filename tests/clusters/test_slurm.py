@@ -203,7 +203,8 @@ def test_script_that_resumes_outlasts_two_time_limits(user):
     user("mesonctl local start --slurm short")
     user("mkdir resuming")
     user.write("resuming/train.py", RESUMING)
-    assert "earlier jobs: 2" in user("cd resuming && mesonctl run --resume --option retries=0 -- python3 train.py")
+    done = user.attempt("cd resuming && mesonctl run --resume --option retries=0 -- python3 train.py")
+    assert "earlier jobs: 2" in done.stdout and "warning" not in done.stderr, done
 
 
 @pytest.mark.parametrize("library", ["lightning", "transformers"])

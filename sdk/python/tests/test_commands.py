@@ -48,7 +48,14 @@ def best_arguments(project, *command):
     [
         ["python3", "show.py", "{name}", "{--with-noise}", "n={name}", "{{name}}{}", "runs/{trial}"],
         ["sh", "-c", "python3 show.py {name} {--with-noise} 'n={name}' '{{name}}{}' runs/{trial}${NONE}"],
-        ["env", "bash", "-e", "-c", 'python3 show.py "{name}" {--with-noise} n={name} {{name}}{} "runs/{trial}"'],
+        [
+            "env",
+            "bash",
+            "-euo",
+            "pipefail",
+            "-c",
+            'python3 show.py "{name}" {--with-noise} n={name} {{name}}{} "runs/{trial}"',
+        ],
     ],
     ids=["direct", "sh", "bash"],
 )
@@ -172,7 +179,14 @@ def test_retry_resumes_unless_it_starts_from_the_step(project):
     id, _ = run(project, "--resume", "--option=retries=0", "--", "python3", "train.py", "5", code=1)
     for flags, history in ([], "1 2 3 4 "), (["--from=train"], "1 2 "):
         project.start("mesonctl", "retry", id, "--wait", *flags)
-        assert fetch(project, id, f"--to=meson-files/{len(flags)}")["out/history"] == history
+        assert fetch(project, id, f"--to=got{len(flags)}")["out/history"] == history
+
+
+def test_kept_file_that_hides_a_correction_is_named(project):
+    project.write({"settings": "a", "train.sh": "echo b >>settings; exit 1"})
+    run(project, "--", "sh", "train.sh", code=1)
+    _, done = run(project, "--from=last", "--keep-checkpoints", "--", "sh", "train.sh", code=1)
+    assert "without your later edits: settings" in done.stderr
 
 
 def test_kept_files_never_replace_a_committed_checkpoint(project):

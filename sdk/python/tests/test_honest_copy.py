@@ -56,10 +56,11 @@ DIFFERENT = {
     'print(sorted(glob.glob("conf/*.ini")))': "conf/local.ini",
     'print(sorted(os.listdir("data")))': "data/b.tmp",
     'print(sorted(it.name for it in HERE.glob("data/**/*.csv")))': "data/raw/",
-    'read(HERE / "data/raw/c.csv")': "data/raw/c.csv",
-    'print(pathlib.Path("logs/old").is_dir())': "logs/old/",
+    'read(HERE / "data/raw/c.csv")': "data/raw/;",
+    'print(pathlib.Path("logs/old").is_dir())': "logs/;",
     'read("../shared/rows")': "../shared/",
     'read(HERE.parent / "models/old")': "../models/",
+    'write("{root}/src/logs/absolute")': "real folder",
     'write("../models/forest")': "../models",
     'write(HERE.parent / "reports/forest")': "../reports",
 }
@@ -112,6 +113,12 @@ def test_both_modes_equal_the_shell_or_the_copy_names_the_cause(seed, cluster, t
 def test_any_program_that_writes_above_its_copy_is_named(project):
     id, _ = run(project, "--", "sh", "-c", "mkdir ../models; echo 1 >../models/forest; ls -A")
     assert "are lost: ../models;" in warnings_of(id)[0]
+
+
+def test_any_program_that_creates_an_unsent_file_is_named(project):
+    project.write({".gitignore": "corpus", "corpus": "mine"})
+    id, _ = run(project, "--", "sh", "-c", "test -e corpus || echo downloaded >corpus")
+    assert "were not sent: corpus;" in warnings_of(id)[0]
 
 
 def test_only_names_of_the_list_are_stored(project):

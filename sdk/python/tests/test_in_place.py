@@ -65,20 +65,36 @@ def test_plain_command_uploads_nothing_and_records_a_digest(project):
 
 def test_kept_files_are_promoted_and_the_folder_is_untouched(project, tmp_path_factory):
     disk = tmp_path_factory.mktemp("disk")
-    (disk / "old").write_text("old")
+    (disk / "best").write_text("from an earlier attempt")
     (project.folder / "out").symlink_to(disk)
     command = "sh", "-c", "head -c 9000000 /dev/zero >out/model; echo 1 >log; stat -c '%i %h %z' out/model"
     id, done = run(project, "--in-place", "--keep=out", "--promote=placed@best", "--", *command)
-    assert [*fetch(project, id)] == ["out/model"]
+    assert sorted(fetch(project, id)) == ["out/best", "out/model"]
     assert (meson.alias("placed@best") / "out/model").stat().st_size == 9_000_000
     assert project.run("stat", "-c", "%i %h %z", "out/model") in done.stdout
-    assert sorted(os.listdir(disk)) == ["model", "old"]
+    assert sorted(os.listdir(disk)) == ["best", "model"]
+    assert "name the model with --keep" in project.error("mesonctl", "run", "--in-place", "--promote=a@b", "--", "true")
 
 
 def test_trials_take_turns_and_the_best_one_is_kept(project):
     project.write({**DEFAULT, "train.py": TRIAL, "out/model": ""})
     id, done = run(project, "--search=n=1,2,3", "--minimize=loss", "--keep=out", "--", "python3", "train.py")
     assert '{"n":2}' in done.stderr and fetch(project, id) == {"out/model": "2"}
+
+
+def test_trials_that_would_mix_their_files_are_refused(project):
+    search = "mesonctl", "run", "--in-place", "--search=n=1,2", "--minimize=loss"
+    for flags in ["--resume"], ["--keep=out", "--option=max_parallel=2"]:
+        assert "each other's files" in project.error(*search, *flags, "--", "true")
+
+
+@pytest.mark.parametrize("keep", [[], ["out"]])
+def test_script_after_a_search_gets_a_warning(project, keep):
+    search = f"meson.Script(['true'], keep={keep}).search(dict(n=[1, 2]), minimize='loss', trials=2)"
+    flow = f"import meson\n@meson.workflow\ndef after():\n    {search}\n    meson.Script(['true'], name='score')()"
+    project.write({**DEFAULT, "flow.py": flow})
+    [warning] = project.start("mesonctl", "check", "flow.py").stderr.splitlines()
+    assert "step score does not get the files of the best trial" in warning
 
 
 def test_default_of_the_project_can_be_overruled(project):

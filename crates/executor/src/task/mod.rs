@@ -316,6 +316,7 @@ impl Attempt<'_> {
             log.hide(secrets.masker());
         }
         let setting = observing::setting(self).await;
+        let is_python = setting.is_python;
         let mut outcome = self.run_prepared(&provided, &secrets, &setting, stop).await;
         outcome.result().reads = observing::reads(self, &secrets.masker(), setting, Work::Result)
             .await
@@ -334,7 +335,11 @@ impl Attempt<'_> {
             failure.message = secrets.masker().mask(&failure.message);
         }
         if matches!(outcome, Outcome::Completed(_)) {
-            Box::pin(self.workdir.warn_about_differences(self, &secrets)).await;
+            Box::pin(
+                self.workdir
+                    .warn_about_differences(self, &secrets, is_python),
+            )
+            .await;
         }
         if self.workdir.keeps() {
             Box::pin(salvage::store(self, &outcome, &secrets.masker(), stop)).await;

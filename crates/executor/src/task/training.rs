@@ -302,12 +302,21 @@ impl<'a> Training<'a> {
     }
 
     /// Stops the step at its first checkpoint after Slurm's warning. Without one, it may use all of its time.
-    /// A step that resumes by itself stops between two saves, so that there is time to store its files.
+    /// A step that resumes by itself stops when it does not seem to save, so that there is time to store its files.
     async fn stop_before_end_of_job(&self) -> Infallible {
         self.attempt.context.ends_soon.cancelled().await;
         if self.attempt.payload.spec.options.resumes && !self.has_checkpoint.load(Ordering::Relaxed)
         {
-            let _ = timeout(NOTICE_TIME / 2, self.attempt.workdir.await_quiet()).await;
+            // A script that saves often has no long pause.
+            for (quiet, patience) in [(2_000, 10), (250, 5)] {
+                let quiet = self
+                    .attempt
+                    .workdir
+                    .await_quiet(Duration::from_millis(quiet));
+                if timeout(Duration::from_secs(patience), quiet).await.is_ok() {
+                    break;
+                }
+            }
             if !self.has_ended.is_cancelled() {
                 self.has_notice.store(true, Ordering::Relaxed);
                 self.stop.send_replace(Some(PAUSE_GRACE.into()));
@@ -503,6 +512,7 @@ impl<'a> Training<'a> {
         let (since, mut pause, mut is_used) = (Instant::now(), READ_EVERY, false);
         loop {
             sleep(pause).await;
+            self.attempt.workdir.sees_other_run();
             let sent = self.update_metrics().await;
             is_used |= sent > 0;
             if self.attempt.payload.spec.reports_at_once {

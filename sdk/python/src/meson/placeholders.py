@@ -296,6 +296,8 @@ def keys_of(value: Placeholder) -> tuple[str | int, ...]:
         return keys
     if not source.outputs:
         reason = "it has no `outputs`" if source.is_program else "its annotation `-> None` says that there is none"
+        if getattr(source, "fields", {}).get("flavour") == "script":
+            reason = 'a script in place leaves its files in your folder; to get them as a result, add keep=["out"]'
         raise MesonError(f"cannot use {source.description}{user_line()}: {reason}")
     if len(source.outputs) > 1:
         value._refuse("pass all outputs of", f'write ["{source.outputs[0]}"] for one of them')

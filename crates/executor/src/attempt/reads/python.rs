@@ -29,6 +29,8 @@ pub struct Misses {
     pub missed: Vec<String>,
     pub listed: Vec<String>,
     pub written_above: Vec<String>,
+    /// The outside files that it has written, by their absolute paths.
+    pub written: Vec<std::path::PathBuf>,
     /// Whether it has missed a path that it has written with `..`.
     pub has_looked_above: bool,
     pub has_used_other_copy: bool,
@@ -42,6 +44,7 @@ impl Entries {
                 "m" => misses.missed.push(path.to_owned()),
                 "L" => misses.listed.push(path.to_owned()),
                 "o" => misses.written_above.push(path.to_owned()),
+                "w" => misses.written.push(path.into()),
                 "u" => misses.has_looked_above = true,
                 "c" => misses.has_used_other_copy = true,
                 _ => {}

@@ -10,20 +10,22 @@ use std::path::{Path, PathBuf};
 
 use meson_protocol::files::open_file;
 
-use super::written::Files;
+use super::written::{Files, Kind};
 use crate::attempt::layout::{EXCEPTION, FUNCTION_TIME, Layout, SOCKET, WARNING};
 use crate::attempt::reads::Misses;
 
 /// The file in a bundle with the paths that it lacks, each with a zero byte. One that ends with `/` stands for all below it.
+/// The absolute one is the real folder.
 const UNSENT: &str = ".meson-unsent";
 const MAX_LIST_BYTES: u64 = 4 << 20;
 const NAMED: usize = 5;
-const IN_PLACE: &str = "add --in-place, or in_place=True for a Script";
+const IN_PLACE: &str = "add --in-place to a command, or in_place=True to a Script";
 
 /// The surroundings of the copy before the script starts.
 #[derive(Debug, Default)]
 pub(super) struct Surroundings {
     unsent: BTreeSet<String>,
+    real_folder: Option<PathBuf>,
     /// The names in the folder above the copy.
     above: BTreeSet<OsString>,
 }
@@ -31,6 +33,18 @@ pub(super) struct Surroundings {
 fn names_in(folder: &Path) -> BTreeSet<OsString> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.map(|it| it.file_name()).collect()
+}
+
+fn has(files: &Files, name: &str) -> bool {
+    let next = files.range(PathBuf::from(name)..).next();
+    next.is_some_and(|it| it.0.starts_with(name))
+}
+
+/// Returns the outermost folder around a path that the copy has lacked, because the script will need its other files too.
+fn outermost(path: String, had: &Files) -> String {
+    let mut around = path.match_indices('/').map(|(at, _)| &path[..=at]);
+    let lacked = around.find(|it| !it.starts_with("../") && !has(had, it));
+    lacked.map(str::to_owned).unwrap_or(path)
 }
 
 impl Surroundings {
@@ -43,11 +57,15 @@ impl Surroundings {
             let _ = fs::remove_file(file);
         }
         let is_unsent = |it: &&str| !filled.iter().any(|path| Path::new(it).starts_with(path));
-        let unsent = list.split_terminator('\0').filter(is_unsent);
+        let (real, unsent): (Vec<_>, Vec<_>) = list
+            .split_terminator('\0')
+            .filter(is_unsent)
+            .partition(|it| it.starts_with('/'));
         let mut above = names_in(layout.root());
         above.extend([EXCEPTION, FUNCTION_TIME, SOCKET, WARNING, "kept"].map(OsString::from));
         Self {
-            unsent: unsent.map(str::to_owned).collect(),
+            unsent: unsent.into_iter().map(str::to_owned).collect(),
+            real_folder: real.first().map(PathBuf::from),
             above,
         }
     }
@@ -83,16 +101,24 @@ impl Surroundings {
         let names = self.below(&start).filter(|it| !it.starts_with('.'));
         let names =
             names.filter_map(|it| Some(format!("{start}{}", it.split_inclusive('/').next()?)));
-        let is_in_copy = |name: &String| {
-            let next = had.range(PathBuf::from(name)..).next();
-            next.is_some_and(|it| it.0.starts_with(name))
-        };
-        names.filter(|it| !is_in_copy(it)).collect()
+        names.filter(|it| !has(had, it)).collect()
     }
 
     /// Returns what the script has done. `had` are its files at the start.
-    pub(super) fn warnings(&self, layout: &Layout, had: &Files, misses: &Misses) -> Vec<String> {
-        let mut lacked = BTreeSet::from_iter(misses.missed.iter().filter_map(|it| self.missed(it)));
+    pub(super) fn warnings(
+        &self,
+        layout: &Layout,
+        had: &Files,
+        misses: &Misses,
+        is_python: bool,
+    ) -> Vec<String> {
+        let mut lacked = BTreeSet::from_iter(
+            misses
+                .missed
+                .iter()
+                .filter_map(|it| self.missed(it))
+                .map(|it| outermost(it, had)),
+        );
         lacked.extend(misses.listed.iter().flat_map(|it| self.unlisted(it, had)));
         let created = names_in(layout.root()).into_iter();
         let created = created.filter(|it| !self.above.contains(it));
@@ -107,7 +133,7 @@ impl Surroundings {
             let remedy = if is_above {
                 ""
             } else {
-                "send them with `data`, or "
+                "send them with --data, or "
             };
             let names = some_of(&lacked);
             warnings.push(format!(
@@ -125,6 +151,31 @@ impl Surroundings {
                 "wrote outside of its copy, so these files are lost: {names}; {IN_PLACE}"
             ));
         }
+        let real = self.real_folder.iter();
+        let in_real = real.flat_map(|real| {
+            misses
+                .written
+                .iter()
+                .filter_map(move |it| it.strip_prefix(real).ok())
+        });
+        let in_real = in_real.filter_map(|it| Some(it.iter().next()?.display().to_string()));
+        let in_real = BTreeSet::from_iter(in_real);
+        if !in_real.is_empty() {
+            let names = some_of(&in_real);
+            warnings.push(format!("wrote to your real folder by an absolute path, so the run does not keep this: {names}; {IN_PLACE}"));
+        }
+        // Meson has not seen whether it has looked for them first, as before a download.
+        let is_made_again = |it: &&String| {
+            !is_python
+                && !it.starts_with("../")
+                && !has(had, it)
+                && layout.work().join(it).is_file()
+        };
+        let made_again = BTreeSet::from_iter(self.unsent.iter().filter(is_made_again).cloned());
+        if !made_again.is_empty() {
+            let names = some_of(&made_again);
+            warnings.push(format!("created files that your folder has already, and that were not sent: {names}; if it would use yours, {IN_PLACE}"));
+        }
         if misses.has_used_other_copy {
             warnings.push(format!(
                 "used an absolute path into the copy of another attempt, which is deleted; {IN_PLACE}"
@@ -132,6 +183,19 @@ impl Surroundings {
         }
         warnings
     }
+}
+
+/// Returns a warning if the kept files of an earlier run have replaced or deleted files of the project.
+pub(super) fn replaced(before: &Files, after: &Files) -> Option<String> {
+    let files = before.iter().filter(|it| it.1.kind != Kind::Folder);
+    let replaced =
+        files.filter(|(name, file)| after.get(*name).is_none_or(|it| it.differs(file, true)));
+    let names = some_of(&replaced.map(|it| it.0.display().to_string()).collect());
+    (!names.is_empty()).then(|| {
+        format!(
+            "gets these files as the earlier run has left them, without your later edits: {names}"
+        )
+    })
 }
 
 /// Leaves out the paths in a named folder.

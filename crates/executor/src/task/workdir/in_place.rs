@@ -4,6 +4,7 @@ use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use meson_core::ids::RunId;
 use nix::fcntl::{FcntlArg, fcntl};
@@ -52,6 +53,7 @@ pub(super) struct Presence {
     folder: File,
     /// Each run has its own.
     byte: libc::off_t,
+    has_seen_other_run: AtomicBool,
 }
 
 fn range(kind: libc::c_int, start: libc::off_t, length: libc::off_t) -> libc::flock {
@@ -76,17 +78,22 @@ impl Presence {
             FcntlArg::F_OFD_SETLK(&range(libc::F_RDLCK, byte, 1)),
         )
         .ok()?;
-        Some(Self { folder, byte })
+        Some(Self {
+            folder,
+            byte,
+            has_seen_other_run: false.into(),
+        })
     }
 
+    /// Returns whether this call or an earlier one has found another run.
     pub(super) fn sees_other_run(&self) -> bool {
+        let is_locked = |(start, length)| {
+            let mut lock = range(libc::F_WRLCK, start, length);
+            fcntl(&self.folder, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok()
+                && libc::c_int::from(lock.l_type) != libc::F_UNLCK
+        };
         // The length 0 reaches to the end.
-        [(0, self.byte), (self.byte + 1, 0)]
-            .into_iter()
-            .any(|(start, length)| {
-                let mut lock = range(libc::F_WRLCK, start, length);
-                fcntl(&self.folder, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok()
-                    && libc::c_int::from(lock.l_type) != libc::F_UNLCK
-            })
+        let sees = is_locked((0, self.byte)) || is_locked((self.byte + 1, 0));
+        self.has_seen_other_run.fetch_or(sees, Ordering::Relaxed) || sees
     }
 }

@@ -19,9 +19,8 @@ use crate::setup::storage::blocking;
 use crate::task::Attempt;
 use crate::task::retention::remove_old;
 
-/// A log grows by less than these bytes in this time.
+/// A log grows by less than these bytes in a few seconds.
 const LOG_BYTES: u64 = 16 << 10;
-const QUIET_FOR: Duration = Duration::from_millis(250);
 
 /// How the directory differs from its start.
 #[derive(Default)]
@@ -113,8 +112,8 @@ impl Workdir {
         )))
     }
 
-    /// Returns when the step does not seem to save: it creates no file, and none grows faster than a log.
-    pub(in crate::task) async fn await_quiet(&self) {
+    /// Returns when the step has not seemed to save for some time: it has created no file, and none has grown more than a log.
+    pub(in crate::task) async fn await_quiet(&self, time: Duration) {
         let Some(start) = self.start.get() else {
             return;
         };
@@ -130,7 +129,7 @@ impl Workdir {
                 }
                 before = now;
             }
-            tokio::time::sleep(QUIET_FOR).await;
+            tokio::time::sleep(time).await;
         }
     }
 

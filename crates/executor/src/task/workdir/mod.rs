@@ -140,6 +140,13 @@ impl Workdir {
         if spec.given.is_some() {
             let linked = roots[1..].iter().map(|it| it.0.clone()).collect();
             Box::pin(filling::give_back(attempt, local, linked, masker)).await?;
+            // Since the earlier run, the user may have corrected them.
+            if spec.task.attempt.0 == 1 {
+                let now = list(&roots.as_slice().into()).await?;
+                if let Some(warning) = differences::replaced(&files, &now) {
+                    warn(attempt, &warning, secrets).await;
+                }
+            }
         }
         if let Some(name) = settings.checkpoint {
             files.retain(|it, _| !it.starts_with(&name));
@@ -181,7 +188,12 @@ impl Workdir {
         }
         if !settings.keep.is_empty() {
             let roots = folder.roots(&settings.keep).into();
-            let files = list(&roots).await?;
+            // A script can build on the files of earlier runs, so a named folder counts as a whole. Trials share it.
+            let has_all = settings.keep.iter().any(|it| it.as_os_str().is_empty());
+            let files = match has_all || spec.metric.is_some() {
+                true => list(&roots).await?,
+                false => Files::new(),
+            };
             self.start.get_or_init(|| Start {
                 keep: settings.keep,
                 data: Vec::new(),
@@ -204,14 +216,24 @@ impl Workdir {
         self.in_place.get().is_some_and(|it| !it.is_reusable)
     }
 
+    /// Returns whether another run has been seen in its folder. Should be called from time to time.
+    pub(super) fn sees_other_run(&self) -> bool {
+        self.presence.get().is_some_and(Presence::sees_other_run)
+    }
+
     /// Warns if a script may have had another result than in a shell. Its reads must have been collected.
-    pub(super) async fn warn_about_differences(&self, attempt: &Attempt<'_>, secrets: &Secrets) {
-        if self.presence.get().is_some_and(Presence::sees_other_run) {
+    pub(super) async fn warn_about_differences(
+        &self,
+        attempt: &Attempt<'_>,
+        secrets: &Secrets,
+        is_python: bool,
+    ) {
+        if self.sees_other_run() {
             warn(attempt, OTHER_RUN, secrets).await;
         }
         if let Some((around, start)) = self.surroundings.get().zip(self.start.get()) {
             let misses = attempt.files.observation().misses();
-            for text in around.warnings(attempt.layout, &start.files, &misses) {
+            for text in around.warnings(attempt.layout, &start.files, &misses, is_python) {
                 warn(attempt, &text, secrets).await;
             }
         }

@@ -94,7 +94,8 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
             }
             true => format!(
                 "cannot find a file in these outputs of run {id}: no step has ended with one; see \
-                 `mesonctl status {id}`, and for a step in a loop, add its name and --iteration"
+                 `mesonctl status {id}`, and for a step in a loop, add its name and --iteration; \
+                 a command in place needs --keep"
             ),
             false => format!(
                 "run {id} has several files; add one of:{}",

@@ -195,6 +195,10 @@ pub(crate) async fn note_retry(client: &Client, run: &str) {
     let path = format!("/v1/runs/{run}");
     if let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
         Printed::default().print_new(&decisions(&detail));
+        // Only a command in place has this tag, and it runs the present code.
+        if detail.run.tags.contains_key("code_digest") {
+            return;
+        }
     }
     eprintln!(
         "a retry runs the old code; to use changed code: {}",

@@ -34,7 +34,7 @@ pub(crate) struct ScriptArgs {
     /// Set an environment variable to a stored secret. Can be repeated.
     #[arg(long, value_name = "NAME=SECRET")]
     pub(crate) secret: Vec<String>,
-    /// Run in the current folder itself, which the pool must share. Meson then sends no files, and keeps only those in --keep.
+    /// Run in the current folder itself, which the pool must share. Meson then sends no files, and stores only those in --keep.
     #[arg(long, conflicts_with = "checkpoint")]
     pub(crate) in_place: bool,
     /// Run in a copy, even if `pyproject.toml` has `in-place = true` in `[tool.meson]`.

@@ -21,6 +21,7 @@ CHOSEN = "(chosen)"
 MAX_SCRIPTS = 100
 _MAX_ITERATIONS = 1_000
 REMEDY = "pass the files that it needs in `data`, and set inherit=False"
+OWN_FOLDERS = "give each trial its own folder with {trial}, pass `best.trial`, and set inherit=False"
 SAME_MODE = "run all in place or all in copies, or set inherit=False"
 
 
@@ -80,6 +81,7 @@ class _Walk:
         self._hidden: dict[int, str] = {}
         self._searches: dict[str, int] = {}
         self._in_place: set[int] = set()
+        self._placed_searches: set[int] = set()
         self._lengths: dict[int, int] = {}
         # The first step for each warning.
         self.lacks: dict[str, str] = {}
@@ -112,7 +114,14 @@ class _Walk:
         if is_in_place(step):
             if chosen is not None and before - self._in_place:
                 self.lacks.setdefault(f"earlier scripts in copies; {SAME_MODE}", name)
+            if chosen is not None and before & self._placed_searches:
+                self.lacks.setdefault(f"the best trial, but of the last one that has written them; {OWN_FOLDERS}", name)
             self._in_place.add(number)
+            if "search" in step:
+                self._placed_searches.add(number)
+                self._searches[name] = number
+                self._hidden.update({} if hands_on(step) else {number: f"step {name}, which runs in place"})
+                return before | {number}
             if not hands_on(step):
                 self._hidden[number] = f"step {name}, which runs in place without `keep`"
                 return before | {number}
@@ -124,6 +133,7 @@ class _Walk:
         is_best = searched in self._searches
         if is_best and self._searches[searched] in self._in_place:
             self._in_place.add(number)
+            is_best = self._searches[searched] not in self._hidden
         if _calls_scripts(step):
             self._hidden[number] = f"the workflow {name}"
             if before:

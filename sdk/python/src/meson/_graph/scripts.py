@@ -156,6 +156,12 @@ class Script:
         if running := caller():
             return running.call(self.search, (space,), options)
         options["max_parallel"] = self._turns(options.get("max_parallel"))
+        mixes = self._options.get("resume") or (self._options.get("keep") and options["max_parallel"] != 1)
+        if mixes and self._folder() and not self.numbers_trials:
+            raise MesonError(
+                f"cannot search in place{user_line()}: its trials would resume from, or keep, each other's files; "
+                "give each its own folder with --placeholders and {trial}, or run in copies"
+            )
         return flow.recording().search(self, space, {**SEARCH, **options})
 
     def partial(self, /, **flags: object) -> Script:

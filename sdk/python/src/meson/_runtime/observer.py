@@ -77,12 +77,15 @@ def _exists(path: str) -> bool:
         return False
 
 
-def _is_in_copy(path: str) -> bool:
-    """The copy of an attempt is `tasks/RUN.STEP.ATTEMPT/work` on each agent."""
-    for rest in path.split("/tasks/")[1:]:
+def _is_in_copy(path: str, own: tuple[str, ...]) -> bool:
+    """The copy of an attempt is `tasks/RUN.STEP.ATTEMPT/work` on each agent. Slurm has one around the `own`."""
+    start, *others = path.split("/tasks/")
+    for rest in others:
         task, _, below = rest.partition("/")
-        if task.count(".") >= 2 and f"{below}/".startswith("work/"):
+        is_copy = task.count(".") >= 2 and f"{below}/".startswith("work/")
+        if is_copy and not any(it.startswith(f"{start}/tasks/{task}/work/") for it in own):
             return True
+        start += f"/tasks/{rest}"
     return False
 
 
@@ -198,7 +201,7 @@ class Observer:
         work = next((it for it in self._work if f"{path}/".startswith(it)), "")
         # The folder above the copy has the files of Meson.
         is_above = not work and any(path.startswith(os.path.dirname(it[:-1])) for it in self._tasks)
-        if not work and _is_in_copy(path):
+        if not work and _is_in_copy(path, self._work):
             entries = ["c"]
         elif not (work or is_above):
             return

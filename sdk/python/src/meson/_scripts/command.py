@@ -48,7 +48,8 @@ def compile(request: dict[str, Any]) -> Compiled:
     if options["in_place"]:
         # A single command has nothing to reuse but itself, and its user wants it to run.
         options[workdir.IS_REUSABLE] = bool(space)
-        options.setdefault("keep", ["."] if options[workdir.NEEDS_FILES] else [])
+        if options[workdir.NEEDS_FILES] and not options.get("keep"):
+            raise MesonError("cannot promote in place: Meson stores no files there; name the model with --keep PATH")
 
     def command() -> None:
         script = Script(request["command"], **options)

@@ -35,6 +35,8 @@ def appended(words: Sequence[object], flags: Mapping[str, object], flag_format: 
             f"the shell ignores the flags behind its text, so the command does not get `{next(iter(flags))}`; write "
             f"{{{next(iter(flags))}}} in that text, and add --placeholders, or placeholders=True"
         )
+    elif names := [it for it in flags if has_placeholder(words, it)]:
+        warn_user(f"the command gets the text {{{names[0]}}}; for its value, add --placeholders, or placeholders=True")
     argv = [it if isinstance(it, ProjectFile) else _joined(_parts("args", it)) for it in words]
     return argv + [_flag(form, name, value) for name, value in flags.items() for form in flag_format.split()]
 
@@ -77,12 +79,14 @@ def placed(words: Sequence[object], flags: Mapping[str, object]) -> tuple[list[o
 
 def _shell_text(words: Sequence[object]) -> int:
     """Returns the position of the text in a command like `bash -ec TEXT`, or 0."""
-    has_shell = False
-    for number, it in enumerate(map(str, words[:-1])):
-        if has_shell and re.fullmatch(r"-[a-z]*c[a-z]*", it):
-            return number + 1
-        # A script ends the options of the shell.
-        has_shell = os.path.basename(it) in _SHELLS or (has_shell and (it[:1] in "-+" or words[number - 1] == "-o"))
+    texts = [*map(str, words)]
+    for start in (number for number, it in enumerate(texts) if os.path.basename(it) in _SHELLS):
+        at, has_text = start + 1, False
+        while at < len(texts) and texts[at].startswith(("-", "+")):
+            has_text |= bool(re.fullmatch(r"-[a-zA-Z]*c[a-zA-Z]*", texts[at]))
+            at += 2 if re.fullmatch(r"[-+][a-zA-Z]*[oO][a-zA-Z]*|--rcfile|--init-file", texts[at]) else 1
+        if has_text and at < len(texts):
+            return at
     return 0
 
 

@@ -22,6 +22,7 @@ _PER_FOLDER = 200
 _MAX_PATHS = 10_000
 _LARGE_BYTES = 10 << 20
 _NAMED = 5
+_IN_PLACE = "add --in-place to a command, or in_place=True to a Script"
 _NO_INPUT = re.compile(r"__pycache__|meson-files|node_modules|.*\.egg-info")
 _USUAL_OUTPUT = re.compile(r"(^|/)(\.\w*|build|dist|target|wandb|mlruns|multirun|runs|outputs?|\w*logs?)/")
 _LIKELY_INPUT = re.compile(r"(^|/)(data(sets?)?/|\.env$)|\.(csv|tsv|parquet|jsonl?|np[yz]|h5|ya?ml|toml|ini|cfg)$")
@@ -103,13 +104,12 @@ class Unsent:
         if top and top != os.path.realpath(self._bundle.root):
             paths += self._above(top)
             problem = f"the repository begins at {top}, but the copy has only {self._bundle.root}"
-            warnings.warn(f"{problem}; if a script uses `..`, add --in-place, or in_place=True", stacklevel=1)
-        if paths:
-            content = "".join(f"{it}\0" for it in sorted(paths)).encode()
-            self._bundle.put(_LIST, content, "the list of unsent files")
+            warnings.warn(f"{problem}; if it needs `..`, {_IN_PLACE}", stacklevel=1)
+        content = "".join(f"{it}\0" for it in [os.path.realpath(self._bundle.root), *sorted(paths)])
+        self._bundle.put(_LIST, content.encode(errors="replace"), "the list of unsent files")
         if likely := [*filter(self._is_likely_input, self.names())]:
             shown = ", ".join(likely[:_NAMED]) + (f", and {len(likely) - _NAMED} more" if likely[_NAMED:] else "")
-            message = f"the copy will lack {shown}; if a script needs one, add --data PATH or --in-place"
+            message = f"the copy will lack {shown}; to send an input, use --data, or {_IN_PLACE}"
             memo = Memo(f"{self._bundle.root} unsent")
             memo.get(shown, lambda: warnings.warn(message, stacklevel=1))
             memo.save()
