@@ -11,7 +11,7 @@ use crate::definition::Definition;
 const MAX_FLAGS: usize = 64;
 
 /// The values as text, by their names. These have `_` for dots and dashes, as in a search.
-pub type Flags = BTreeMap<String, String>;
+type Flags = BTreeMap<String, String>;
 
 /// Returns the flags of a workflow that has one script, and no parameters.
 #[must_use]

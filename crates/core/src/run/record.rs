@@ -129,7 +129,7 @@ pub struct RunHeader {
     pub refusal: Option<Box<Refusal>>,
     /// Those of its command; see [`Self::flags`]. Needs cluster version 6.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub flags: super::flags::Flags,
+    pub flags: BTreeMap<String, String>,
 }
 
 /// Why the cluster has not accepted the run of a schedule, a trigger or a backfill.

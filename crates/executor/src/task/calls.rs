@@ -8,23 +8,20 @@ use std::time::Duration;
 
 use meson_core::run::journal::Request;
 use meson_core::run::{FailureClass, LaunchKind, limits};
-use meson_protocol::api::ErrorBody;
 use meson_protocol::calls::{Answer, Exchange};
 use meson_protocol::task::TaskPayload;
-use reqwest::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixListener;
 
+use super::exchange::{exchange, warn};
 use super::handover::Handover;
 use super::results::Results;
 use super::{Attempt, collect, inputs};
 use crate::attempt::folder::{Folder, take_text};
 use crate::attempt::layout::{EXCEPTION, Layout, SOCKET, WARNING};
 use crate::attempt::render::with_files;
-use crate::client::coordinators::{LONGEST_PAUSE, REQUEST_TIMEOUT, short_body};
-use crate::client::retry::Retry;
 use crate::failure::TaskFailure;
 use crate::setup::secrets::Secrets;
 
@@ -33,8 +30,6 @@ const FETCHED: &str = "results";
 /// Posts that are read at once form a group.
 const READ_BYTES: usize = 256 << 10;
 const MESSAGE_BYTES: u64 = 8 << 20;
-/// How long the coordinators may be unavailable before the attempt fails.
-const RETRY_FOR: Duration = Duration::from_secs(600);
 /// A function that uses its closed socket writes its output, and exits. Any other one is killed after this time.
 pub(super) const EXIT_WITHIN: Duration = Duration::from_secs(2);
 
@@ -245,64 +240,4 @@ pub(super) async fn report_warning(attempt: &Attempt<'_>, secrets: &Secrets) {
     if let Some(text) = take_text(attempt.layout, WARNING, 4 * limits::REASON_BYTES) {
         warn(attempt, text, secrets).await;
     }
-}
-
-/// Adds a warning to the run. Returns whether a coordinator has got it.
-pub(super) async fn warn(attempt: &Attempt<'_>, text: String, secrets: &Secrets) -> bool {
-    let body = json!(Exchange {
-        request: Some(Request::Warn(text)),
-        ..Exchange::default()
-    });
-    let sent = Box::pin(exchange(attempt, &body, secrets));
-    matches!(tokio::time::timeout(REQUEST_TIMEOUT, sent).await, Ok(Ok(_)))
-}
-
-/// Returns the answer of a coordinator. `None`: the attempt is not the current one of a function.
-async fn exchange(
-    attempt: &Attempt<'_>,
-    body: &Value,
-    secrets: &Secrets,
-) -> Result<Option<Answer>, TaskFailure> {
-    if secrets.are_in_value(body) {
-        return Err(TaskFailure::permanent(
-            "it contains the value of a secret, which everyone who can see the run could read; give the secret to the step in `env`",
-        ));
-    }
-    let coordinators = attempt.coordinators;
-    let path = format!("/v1/tasks/{}/calls", coordinators.task());
-    let mut retry = Retry::within(RETRY_FOR, LONGEST_PAUSE);
-    loop {
-        let response = coordinators.request(REQUEST_TIMEOUT, |client, url| {
-            client.post(format!("{url}{path}")).json(body)
-        });
-        let error = match response.await {
-            Ok(response) if response.status() == StatusCode::FORBIDDEN => return Ok(None),
-            Ok(response) if response.status().is_client_error() => {
-                let body = response.text().await.unwrap_or_default();
-                return Err(TaskFailure::permanent(reason_in(body)));
-            }
-            Ok(response) if !response.status().is_success() => short_body(response).await,
-            Ok(response) => match response.json().await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error.to_string(),
-            },
-            Err(error) => error,
-        };
-        if coordinators.count() == 0 || !retry.wait().await {
-            return Err(TaskFailure::infrastructure(format!(
-                "cannot reach a coordinator: {error}"
-            )));
-        }
-    }
-}
-
-/// Returns the message in an error of the HTTP API.
-fn reason_in(body: String) -> String {
-    let text = match serde_json::from_str(&body) {
-        Ok(ErrorBody { error }) if error.problems.is_empty() => error.message,
-        Ok(ErrorBody { error }) => error.problems.join("; "),
-        Err(_) => body,
-    };
-    text.trim_start_matches("cannot change the run: ")
-        .to_owned()
 }

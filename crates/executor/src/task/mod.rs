@@ -18,6 +18,7 @@ mod check;
 mod checkpoint_note;
 mod checkpoints;
 mod collect;
+mod exchange;
 mod external;
 mod file_order;
 mod handover;

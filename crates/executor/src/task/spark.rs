@@ -19,7 +19,7 @@ use super::new_process::cold;
 use super::program::not_started;
 use super::spark_launch::{Launch, SHARE_REMEDY};
 use super::supervisor::Supervisor;
-use super::{Attempt, calls};
+use super::{Attempt, exchange};
 use crate::attempt::progress::{Progress, READ_EVERY};
 use crate::attempt::runner::{EndCause, RunResult, StopSignal};
 use crate::failure::{Exit, TaskFailure};
@@ -359,7 +359,7 @@ impl Application<'_> {
 async fn warn(attempt: &Attempt<'_>, text: &str, secrets: &Secrets) {
     attempt.logs.stderr.note(&format!("warning: {text}"));
     let step = &attempt.payload.spec.task.step;
-    calls::warn(attempt, format!("{step}: {text}"), secrets).await;
+    exchange::warn(attempt, format!("{step}: {text}"), secrets).await;
 }
 
 pub(super) async fn delete_shared_folder(attempt: &Attempt<'_>, shared: SharedFolder) {

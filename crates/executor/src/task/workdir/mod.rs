@@ -27,7 +27,7 @@ pub(super) use self::earlier::FILES as EARLIER_FILES;
 use self::in_place::{InPlace, Presence};
 use self::settings::Settings;
 use self::written::{Files, Roots};
-use super::{Attempt, calls};
+use super::{Attempt, exchange};
 use crate::attempt::layout::Layout;
 use crate::attempt::render::{LocalArtifacts, Quoting, render};
 use crate::failure::TaskFailure;
@@ -90,13 +90,13 @@ pub(super) fn runs_in_place(spec: &LaunchSpec) -> bool {
         if Settings::parse(text).is_ok_and(|it| it.in_place.is_some()))
 }
 
-/// Adds a warning about the step to its run, or else to its log.
+/// Adds a warning about the step to its log and its run.
 async fn warn(attempt: &Attempt<'_>, text: &str, secrets: &Secrets) {
     let text = format!("step {} {text}", attempt.payload.spec.task.step);
     let text = secrets.masker().mask(&text);
-    if !Box::pin(calls::warn(attempt, text.clone(), secrets)).await {
-        attempt.logs.stderr.note(&text);
-    }
+    // A run has room for only some warnings.
+    attempt.logs.stderr.note(&text);
+    Box::pin(exchange::warn(attempt, text, secrets)).await;
 }
 
 impl Workdir {

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any
 from .. import flow, pickles
 from .._runtime.functions import Function, unwrapped
 from .._runtime.warning import announced, warn_user
-from .._scripts import in_place
 from .._shipping import targets
 from .._shipping.mentions import Mentions
 from .._shipping.project import UNCACHED
@@ -27,7 +26,7 @@ from ..flow import Call, Recorded
 from ..options import IN_IMAGE, missing_defaults
 from ..placeholders import Placeholder
 from ..steps import Step
-from . import parameters
+from . import in_place, parameters
 from .checks.shared_state import Sides
 
 if TYPE_CHECKING:

@@ -15,7 +15,6 @@ from .. import MesonError, flow, lowering, packages
 from .._client import features, sending
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
-from .._scripts.in_place import folder_at
 from .._shipping import installed, left_behind, local_packages, missing, seeds, syntax, targets, worktree
 from .._shipping.code import describe
 from .._shipping.modules import Module
@@ -34,6 +33,7 @@ from ..options import IN_IMAGE, names_packages
 from ..pickles import NOTEBOOK, main_name
 from . import catalog, declarations, limits, parameters
 from .checks.clocks import is_deploying
+from .in_place import folder_at
 from .recording import add_workflow, record
 from .templates import ProjectFile
 

@@ -11,12 +11,11 @@ from typing import Any
 from .. import MesonError, flow
 from .._runtime.context import caller
 from .._runtime.warning import warn_user
-from .._scripts import in_place, words
 from .._shipping.worktree import Worktree
 from ..options import missing_defaults
 from ..placeholders import Placeholder, user_line
 from ..steps import Step
-from . import inheritance, workdir
+from . import in_place, inheritance, words, workdir
 from .programs import File, add_step, name_of
 from .templates import ProjectFile
 

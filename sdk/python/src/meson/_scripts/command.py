@@ -10,7 +10,7 @@ import shlex
 from typing import Any
 
 from .. import MesonError
-from .._graph import sampling, workdir
+from .._graph import in_place, sampling, workdir
 from .._graph.aliases import promote
 from .._graph.compiler import Compiled
 from .._graph.scripts import SEARCH, Script
@@ -19,7 +19,6 @@ from .._shipping import revision
 from ..options import cron, gang, secret
 from ..placeholders import Place, at_line
 from ..workflows import Workflow
-from . import in_place
 
 # See `MAX_TAG_BYTES` in crates/core/src/run/record.rs.
 _MAX_TAG_BYTES = 256

@@ -11,10 +11,10 @@ import re
 from collections.abc import Mapping, Sequence
 
 from .. import MesonError, flow
-from .._graph.templates import ProjectFile, literal
 from .._runtime.warning import warn_user
 from ..options import word
 from ..placeholders import Computed, Placeholder, Text, source_of, text, user_line
+from .templates import ProjectFile, literal
 
 _SHELL_WORDS = "MESON_SHELL_WORDS"
 _OPTIONAL_WORDS = "MESON_OPTIONAL_WORDS"
