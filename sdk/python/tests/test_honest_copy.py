@@ -122,7 +122,12 @@ def test_any_program_that_creates_an_unsent_file_is_named(project):
 
 
 def test_only_names_of_the_list_are_stored(project):
-    script = "import os; os.path.exists('hunter2'); os.path.exists('../hunter2'); print(os.listdir())"
+    script = """
+        import contextlib, os
+        os.path.exists("hunter2"), os.path.exists("../../../../hunter2"), print(os.listdir())
+        with contextlib.suppress(OSError):
+            open("../hunter2/log", "w")
+    """
     project.write({"train.py": script, ".gitignore": "rows.csv", "rows.csv": ""})
     id, done = run(project, "--", "python3", "train.py")
     assert "hunter2" not in done.stdout + done.stderr and ".meson-" not in done.stdout

@@ -17,14 +17,14 @@ use crate::setup::secrets::Secrets;
 /// How long the coordinators may be unavailable before the attempt fails.
 const RETRY_FOR: Duration = Duration::from_secs(600);
 
-/// Adds a warning to the run. The log has it too, so a failure does not count.
-pub(super) async fn warn(attempt: &Attempt<'_>, text: String, secrets: &Secrets) {
+/// Adds a warning to the run. Returns whether a coordinator has got it.
+pub(super) async fn warn(attempt: &Attempt<'_>, text: String, secrets: &Secrets) -> bool {
     let body = json!(Exchange {
         request: Some(Request::Warn(text)),
         ..Exchange::default()
     });
     let sent = Box::pin(exchange(attempt, &body, secrets));
-    let _ = tokio::time::timeout(REQUEST_TIMEOUT, sent).await;
+    matches!(tokio::time::timeout(REQUEST_TIMEOUT, sent).await, Ok(Ok(_)))
 }
 
 /// Returns the answer of a coordinator. `None`: the attempt is not the current one of a function.

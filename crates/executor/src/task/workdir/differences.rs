@@ -1,6 +1,6 @@
 //! Says how the copy of the project has differed from the real folder for a script.
 //!
-//! A program may try a password as a path. So a missed path is only named if the client has listed it as unsent.
+//! A program may try a password as a path. So a warning names only paths that exist, or that the client has listed as unsent.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -123,7 +123,8 @@ impl Surroundings {
         let created = names_in(layout.root()).into_iter();
         let created = created.filter(|it| !self.above.contains(it));
         let mut lost = BTreeSet::from_iter(created.map(|it| format!("../{}", it.display())));
-        lost.extend(misses.written_above.iter().cloned());
+        let exists = |it: &&String| layout.work().join(it).exists();
+        lost.extend(misses.written_above.iter().filter(exists).cloned());
         // It has probed the places of its outputs.
         lacked.retain(|it| !lost.contains(it.trim_end_matches('/')));
         let is_above = lacked.iter().any(|it| it.starts_with("../"));
@@ -156,6 +157,7 @@ impl Surroundings {
             misses
                 .written
                 .iter()
+                .filter(|it| it.exists())
                 .filter_map(move |it| it.strip_prefix(real).ok())
         });
         let in_real = in_real.filter_map(|it| Some(it.iter().next()?.display().to_string()));

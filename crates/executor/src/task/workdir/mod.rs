@@ -90,13 +90,13 @@ pub(super) fn runs_in_place(spec: &LaunchSpec) -> bool {
         if Settings::parse(text).is_ok_and(|it| it.in_place.is_some()))
 }
 
-/// Adds a warning about the step to its log and its run.
+/// Adds a warning about the step to its run, or else to its log. A shell script may read the log of a command.
 async fn warn(attempt: &Attempt<'_>, text: &str, secrets: &Secrets) {
     let text = format!("step {} {text}", attempt.payload.spec.task.step);
     let text = secrets.masker().mask(&text);
-    // A run has room for only some warnings.
-    attempt.logs.stderr.note(&text);
-    Box::pin(exchange::warn(attempt, text, secrets)).await;
+    if !Box::pin(exchange::warn(attempt, text.clone(), secrets)).await {
+        attempt.logs.stderr.note(&text);
+    }
 }
 
 impl Workdir {

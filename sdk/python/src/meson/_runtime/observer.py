@@ -77,6 +77,13 @@ def _exists(path: str) -> bool:
         return False
 
 
+def _starts_in(folders: tuple[str, ...]) -> bool:
+    try:
+        return f"{os.getcwd()}/".startswith(folders)
+    except OSError:
+        return False
+
+
 def _is_in_copy(path: str, own: tuple[str, ...]) -> bool:
     """The copy of an attempt is `tasks/RUN.STEP.ATTEMPT/work` on each agent. Slurm has one around the `own`."""
     start, *others = path.split("/tasks/")
@@ -181,7 +188,7 @@ class Observer:
         except (TypeError, ValueError, OSError):
             return
         if self._tasks and kind != "x" and self._misses < _MAX_MISSES:
-            self._note_limit(kind, path, end, written.startswith("..") or "/../" in written)
+            self._note_limit(kind, path, end, written)
         if f"{path}/".startswith(self._work):
             work = next(it for it in self._work if f"{path}/".startswith(it))
             if kind in "rp" and (end or len(path) > len(work)) and not path.startswith(self._trees):
@@ -196,11 +203,13 @@ class Observer:
         elif not path.startswith(self._trees) and f"w{path}" not in self._seen:
             self._note_read(kind, path, 0, end)
 
-    def _note_limit(self, kind: str, path: str, end: str, has_dots: bool) -> None:
+    def _note_limit(self, kind: str, path: str, end: str, written: str) -> None:
         """Notes what may be different in the real folder of a script."""
         work = next((it for it in self._work if f"{path}/".startswith(it)), "")
-        # The folder above the copy has the files of Meson.
+        has_dots = written.startswith("..") or "/../" in written
+        # The folders above the copy are those of Meson, and then those of the agent.
         is_above = not work and any(path.startswith(os.path.dirname(it[:-1])) for it in self._tasks)
+        is_above |= not work and written.startswith("..") and _starts_in(self._work)
         if not work and _is_in_copy(path, self._work):
             entries = ["c"]
         elif not (work or is_above):
