@@ -28,6 +28,8 @@ test("a command runs again with its own code and variables, beside a schedule", 
     if (expected.startsWith("nightly")) await page.getByLabel("Use the deployed version").check();
     await page.getByRole("button", { name: "Start the run" }).click();
     await expect(page).not.toHaveURL(new RegExp(first));
+    // A step that has succeeded before its page opens begins with another tab.
+    await page.getByRole("tab", { name: "Log" }).click();
     await expect(page.getByText(expected)).toBeVisible();
   }
 });
