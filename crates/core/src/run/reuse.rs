@@ -40,7 +40,6 @@ pub fn result_key(
     .result_key(step)
 }
 
-/// A `Script` lists its whole project. Only the record of its attempt says which of these files count.
 /// Returns a value without [`ArtifactRef::ORDER`].
 pub(super) fn content_of(value: &Value) -> Value {
     match value {
