@@ -76,3 +76,11 @@ impl Host {
         std::mem::forget(self);
     }
 }
+
+impl Drop for Host {
+    /// An actor may read the clock of its process while it stops.
+    fn drop(&mut self) {
+        let _context = self.runtime.enter();
+        drop(std::mem::take(&mut self.tasks));
+    }
+}
