@@ -4,6 +4,7 @@ In each round, every task computes the gradient for its own points. The task wit
 """
 
 import json
+import math
 import os
 import random
 import socket
@@ -50,7 +51,8 @@ def average(numbers):
         send(peers[0], numbers)
         return json.loads(peers[0].readline())
     all_numbers = [numbers] + [json.loads(peer.readline()) for peer in peers]
-    mean = [sum(column) / size for column in zip(*all_numbers)]
+    # The tasks connect in any order, and with `sum` that would change the last digits.
+    mean = [math.fsum(column) / size for column in zip(*all_numbers)]
     for peer in peers:
         send(peer, mean)
     return mean
