@@ -27,19 +27,24 @@ pathlib.Path("model").write_text(str(weight))
 
 pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let size = ((5e6 * plan.work) as u64).to_string();
-    let seconds = |command: &mut Command| {
+    let seconds = |command: &mut Command, size: &str| {
         let folder = tempfile::tempdir()?;
         fs::write(folder.path().join("train.py"), TRAINING)?;
         let began = Instant::now();
-        run(command.args(["train.py", &size]).current_dir(&folder))?;
+        run(command.args(["train.py", size]).current_dir(&folder))?;
         anyhow::Ok(began.elapsed().as_secs_f64())
     };
-    let plain = seconds(&mut Command::new("python3"))?;
-    let tested = seconds(Command::new(plan.bin.join("mesonctl")).args(["chaos", "--", "python3"]))?;
+    let tested = |size: &str| {
+        let mut chaos = Command::new(plan.bin.join("mesonctl"));
+        seconds(chaos.args(["chaos", "--strict", "--", "python3"]), size)
+    };
+    let plain = seconds(&mut Command::new("python3"), &size)?;
+    // The same test without any work has only the starts and the saves.
+    let (whole, starts) = (tested(&size)?, tested("0")?);
     table.add(
         "`mesonctl chaos -- python3 train.py`, times the plain script",
-        format!("{:.2} ({tested:.0} s / {plain:.1} s)", tested / plain),
-        &format!("{:.2}", 6.0 + 20.0 / plain),
+        format!("{:.2} ({whole:.0} s / {plain:.1} s)", whole / plain),
+        &format!("{:.2}", 6.0 + starts / plain),
     );
     Ok(())
 }

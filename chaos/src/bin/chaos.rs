@@ -15,5 +15,7 @@ struct Args {
 }
 
 fn main() -> ExitCode {
-    run(&Args::parse().options, Place::Here(Some(&Installed)), false)
+    let mut options = Args::parse().options;
+    options.strict = true;
+    run(&options, Place::Here(Some(&Installed)), false)
 }

@@ -60,10 +60,22 @@ pub struct Options {
     /// A shell command that checks outside effects after each of these runs. It gets MESON_RUN, and must exit with 0.
     #[arg(long, value_name = "COMMAND", requires = "tested")]
     check: Option<String>,
-    /// Do not compare the curve, output, file or field with this name, like `seconds` or `config/init_from`. Can be repeated.
+    /// A shell command that compares two versions of a file. It gets their paths, and exits with 0 if they are equal, or else with 1.
+    #[arg(long, value_name = "COMMAND", requires = "tested")]
+    compare: Option<String>,
+    /// Kill a step after at most this many of its checkpoints.
+    #[arg(long, default_value_t = 50, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    max_kills: u32,
+    /// Exit with 3 for each unclear verdict. Use this in CI.
+    #[arg(long)]
+    pub strict: bool,
+    /// Let the finding with this name pass, like `cannot_move:count`. The report gives the names. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    accept: Vec<String>,
+    /// Do not compare the curve, output, file or field with this name, like `seconds` or `logs/events.*`. Can be repeated.
     #[arg(long, value_name = "NAME", requires = "tested")]
     ignore: Vec<String>,
-    /// The longest time for one run of these workflows.
+    /// The longest time for one run of these workflows, after its start or its last aimed fault.
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     workflow_limit: u32,
     /// Write the report, `junit.xml` and a page per scenario to this folder [default: a temporary folder].
@@ -94,6 +106,9 @@ struct Script {
     /// The folder in which that command saves its checkpoints.
     #[arg(long, value_name = "PATH", requires = "command")]
     checkpoint: Option<String>,
+    /// The command resumes by itself from the files that it has written, and does not call Meson.
+    #[arg(long, requires = "command", conflicts_with = "checkpoint")]
+    resume: bool,
     /// Also send this file or folder for the command, even if it is large or ignored. Can be repeated.
     #[arg(long, value_name = "PATH", requires = "command")]
     data: Vec<String>,
@@ -137,10 +152,16 @@ impl Options {
             files: self.workflow.clone(),
             params: self.param.clone(),
             command: script.command.clone(),
-            command_options: flags.collect(),
+            command_options: flags
+                .chain(script.resume.then(|| "--resume".to_owned()))
+                .collect(),
             secrets: self.secret.iter().map(secret).collect::<Result<_>>()?,
             check: self.check.clone(),
             ignored: self.ignore.clone(),
+            compare: self.compare.clone(),
+            most_kills: self.max_kills,
+            resumes: script.resume,
+            is_strict: self.strict,
             gets_aimed_faults: true,
             limit: Duration::ZERO,
         };
@@ -274,13 +295,24 @@ async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode
             }
         }
     };
+    for outcome in &mut outcomes {
+        outcome.verdicts.accept(&options.accept);
+    }
     if !outcomes.is_empty() {
         report(options, &outcomes, &skipped, json)?;
     }
-    let kept = outcomes.iter().all(|outcome| outcome.violations.is_empty());
+    let kept = outcomes
+        .iter()
+        .all(|outcome| outcome.broken().next().is_none());
+    let is_unclear = |is_strict| outcomes.iter().any(|it| it.is_unclear(is_strict));
     let has_failed = ended.as_ref().is_err_and(|it| !it.is::<Interrupted>());
     let has_mistake = merged(&outcomes).mistakes() > 0;
-    if (options.keep || !kept || has_mistake || has_failed)
+    if (options.keep
+        || !kept
+        || has_mistake
+        || has_failed
+        || is_unclear(false)
+        || (options.strict && is_unclear(true)))
         && data.path().read_dir()?.next().is_some()
     {
         eprintln!("data and logs: {}", data.keep().display());
@@ -288,7 +320,7 @@ async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode
     ended.map(|()| match () {
         () if !kept => ExitCode::from(1),
         () if has_mistake => ExitCode::from(4),
-        () if !skipped.is_empty() || outcomes.iter().any(Outcome::is_unclear) => ExitCode::from(3),
+        () if !skipped.is_empty() || is_unclear(options.strict) => ExitCode::from(3),
         () => ExitCode::SUCCESS,
     })
 }
@@ -382,10 +414,19 @@ fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: boo
     text.extend(skipped.iter().map(|line| format!("SKIPPED {line}\n")));
     let arguments = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
     let command = repetition::command(&arguments, options.seed);
-    text.push_str(&format!(
-        "\n{}\nto repeat it: {command}",
-        headline(outcomes)
-    ));
+    text.push_str(&format!("\n{}\n", headline(outcomes)));
+    let is_unclear = |is_strict| outcomes.iter().any(|it| it.is_unclear(is_strict));
+    let verdicts = merged(outcomes);
+    let verdict = match () {
+        () if outcomes.iter().any(|it| it.broken().next().is_some()) => "broken",
+        () if verdicts.mistakes() > 0 => "mistake",
+        () if is_unclear(true) => "unclear",
+        () => "passed",
+    };
+    if verdict == "unclear" && !is_unclear(options.strict) {
+        text.push_str("This doubt fails the test only with --strict.\n");
+    }
+    text.push_str(&format!("to repeat it: {command}"));
     write("chaos.txt", &format!("{text}\n"))?;
     let junit = write("junit.xml", &junit(outcomes, skipped))?;
     for outcome in outcomes {
@@ -399,16 +440,16 @@ fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: boo
             |it| json!({ "promise": it, "text": it.text(), "evidence": it.evidence(history), "not_tested": it.untested(history) }),
         );
         scenarios.push(json!({
-            "name": history.scenario, "rounds": outcome.rounds, "promises": promises, "violations": outcome.violations,
+            "name": history.scenario, "rounds": outcome.rounds, "promises": promises, "violations": Vec::from_iter(outcome.broken()),
+            "unclear": Vec::from_iter(outcome.late()),
             "interruptions": interruptions(history), "timeline": page, "left_out": Vec::from_iter(history.left_out()),
         }));
     }
-    let verdicts = merged(outcomes);
     match json {
         true => println!(
             "{:#}",
             json!({
-                "mistakes": verdicts.mistakes(), "layout": verdicts.layout, "workflows": verdicts.workflows,
+                "verdict": verdict, "mistakes": verdicts.mistakes(), "layout": verdicts.layout, "workflows": verdicts.workflows,
                 "scenarios": scenarios, "skipped": skipped, "command": command, "junit": junit,
             })
         ),

@@ -42,7 +42,7 @@ pub(crate) fn command(arguments: &[String], seed: u64) -> String {
     )
 }
 
-fn quoted_if_needed(word: &str) -> String {
+pub(crate) fn quoted_if_needed(word: &str) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./=,:@+%".contains(it);
     match !word.is_empty() && word.chars().all(is_plain) {
         true => word.to_owned(),

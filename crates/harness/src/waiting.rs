@@ -21,3 +21,13 @@ pub(crate) async fn repeat<T>(
         }
     }
 }
+
+/// The error of work that has not ended before its deadline.
+#[derive(Debug)]
+pub(crate) struct Overdue(pub(crate) String);
+
+impl std::fmt::Display for Overdue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}

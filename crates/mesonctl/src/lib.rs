@@ -163,8 +163,8 @@ enum Command {
     /// Inject faults into a cluster under load, and check the promises of Meson.
     ///
     /// Starts its own cluster on this machine, unless `--faults` is given. Exit codes: 0 all promises were kept, 1 a promise
-    /// was broken, 2 the test could not be done, 3 `--scenario all` has skipped a scenario or a quick test is
-    /// unclear, 4 your layout or workflow has a mistake.
+    /// was broken, 2 the test could not be done, 3 `--scenario all` has skipped a scenario or the verdict is
+    /// unclear (see `--strict`), 4 your layout or workflow has a mistake.
     Chaos(Box<chaos::ChaosArgs>),
     /// Show and manage coordinators and shards.
     #[command(subcommand)]

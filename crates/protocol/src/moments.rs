@@ -17,9 +17,15 @@ pub enum Moment {
         task: TaskId,
         /// The folder of the attempt on the agent.
         folder: String,
+        /// The working directory of its process.
+        work_folder: String,
+        /// The folder that a checkpoint stores.
+        checkpoint_folder: String,
         /// The number of the checkpoint that it gets. 0: none.
         checkpoint: u32,
         is_preemptible: bool,
+        /// Whether the next attempt gets the files of this one.
+        resumes: bool,
     },
     /// The step has requested a checkpoint, which is not committed yet.
     Saving,
@@ -33,7 +39,8 @@ pub enum Moment {
 #[serde(rename_all = "snake_case")]
 pub enum Order {
     Continue,
-    /// Send SIGKILL to the step, and report an infrastructure failure, as if its machine were lost.
+    /// Send SIGKILL to the step, and report an infrastructure failure, as if its machine were lost. A step that resumes by
+    /// itself keeps its files.
     Lose,
     /// Stop the step with a notice and a grace period, as a drain does.
     Notice,

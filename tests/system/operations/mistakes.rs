@@ -6,9 +6,9 @@ use serde_json::Value;
 use super::chaos::installed;
 use super::site::Site;
 
-const CHAOS: &str = "cd project; env TMPDIR=$OLDPWD/tmp ../bin/mesonctl chaos";
+pub(super) const CHAOS: &str = "cd project; env TMPDIR=$OLDPWD/tmp ../bin/mesonctl chaos";
 
-fn with_samples(config: &str) -> Site {
+pub(super) fn with_samples(config: &str) -> Site {
     let site = installed(config);
     let samples = root().join("tests/system/operations/mistakes");
     site.run(&format!("mkdir project; cp {samples:?}/* project"));
@@ -48,13 +48,22 @@ fn all<'a>(items: &'a Value, field: &'a str) -> impl Iterator<Item = &'a Value> 
 }
 
 /// Returns the text of the only mistake, after checking its kind and its step.
-fn mistake<'a>(report: &'a Value, kind: &str, step: &str) -> &'a str {
+pub(super) fn mistake<'a>(report: &'a Value, kind: &str, step: &str) -> &'a str {
     let found = &report["workflows"][0]["mistakes"][0];
     assert!(
         report["mistakes"] == 1 && found["kind"] == kind && found["step"] == step,
         "{report:#}"
     );
     found["text"].as_str().unwrap()
+}
+
+/// Returns the text of the doubt with this name.
+pub(super) fn doubt<'a>(report: &'a Value, name: &str) -> &'a str {
+    let mut doubts = report["workflows"][0]["unclear"].as_array().unwrap().iter();
+    let found = doubts.find(|it| it["name"] == name);
+    found.unwrap_or_else(|| panic!("{report:#}"))["text"]
+        .as_str()
+        .unwrap()
 }
 
 fn reactions(report: &Value) -> Vec<&str> {
@@ -81,6 +90,13 @@ fn wrong_resume_of_a_training_is_named() {
         right["workflows"][0]["not_comparable"][0],
         "step fit: the output result/time.txt"
     );
+    assert_eq!(right["verdict"], "unclear");
+    assert!(doubt(&right, "not_compared:fit").ends_with("add --ignore result/time.txt"));
+    let (code, report) = test(
+        &site,
+        &format!("--strict --ignore result/time.txt {}", training("none")),
+    );
+    assert!(code == 0 && report["verdict"] == "passed", "{report:#}");
     assert!(
         site.read("report/junit.xml")
             .contains("name=\"step fit after a notice to stop\"></testcase>")
@@ -101,6 +117,124 @@ fn wrong_resume_of_a_training_is_named() {
             let (_, report) = test(&site, &format!("--seed {seed} {}", training(planted)));
             mistake(&report, "result_differs", "fit");
         }
+    }
+}
+
+#[test]
+fn mistakes_of_public_trainings_are_named_with_their_cause() {
+    let site = with_samples("one-node.toml");
+    let selection = |seed, mistake| {
+        format!("--strict --seed {seed} --quick --workflow selection.py --param mistake={mistake}")
+    };
+    // The mistake, its kind, a part of its text, and a part of its remedy.
+    let planted = [
+        [
+            "best-score",
+            "result_differs",
+            "result/best differs: 12 instead of 8",
+            "the curves are equal",
+        ],
+        [
+            "text-order",
+            "checkpoint_ignored",
+            "repeated 3 of its 12 saves",
+            "sort them as numbers",
+        ],
+        [
+            "overwritten",
+            "result_differs",
+            "line 1 is ",
+            "overwrites the file",
+        ],
+        [
+            "doubled-rows",
+            "result_differs",
+            "line 2 is \"1,1.98\"",
+            "appends them again",
+        ],
+        [
+            "schedule",
+            "result_differs",
+            "the curve weight differs from step 2",
+            "its schedule",
+        ],
+        [
+            "patience",
+            "result_differs",
+            "result/waited differs",
+            "a patience",
+        ],
+        [
+            "average",
+            "result_differs",
+            "result/average differs",
+            "an average",
+        ],
+        ["unset", "run_fails", "UnboundLocalError", "let it end"],
+        [
+            "notice",
+            "result_differs",
+            "after a notice to stop",
+            "only a notice",
+        ],
+    ];
+    for seed in 1..=amount(1, 3) {
+        for [name, kind, text, remedy] in &planted[..amount(2, planted.len())] {
+            let (code, report) = test(&site, &selection(seed, *name));
+            assert!(
+                code == 4 && mistake(&report, kind, "fit").contains(text),
+                "{name}: {report:#}"
+            );
+            let advice = report["workflows"][0]["mistakes"][0]["remedy"].as_str();
+            assert!(advice.unwrap().contains(remedy), "{name}: {report:#}");
+        }
+        let (code, report) = test(&site, &selection(seed, "none"));
+        let coverage = &report["workflows"][0]["coverage"][0];
+        let counts = ["checkpoints", "killed_after", "repeated_saves"].map(|it| &coverage[it]);
+        assert!(code == 0 && counts == [12, 12, 0], "{report:#}");
+    }
+}
+
+#[test]
+fn shared_file_is_unclear_until_the_check_deletes_it() {
+    let site = with_samples("one-node.toml");
+    let table = site.laptop().folder.join("table").display().to_string();
+    let shared = format!("--strict --quick --workflow shared.py --param table={table}");
+    let (code, report) = test(&site, &format!("{shared} --param mistake=true"));
+    assert!(
+        code == 3 && doubt(&report, "outside_file:prepare").contains(&table),
+        "{report:#}"
+    );
+
+    site.run("rm table");
+    let shared = format!("{shared} --check 'rm {table}'");
+    let [wrong, _] = pair(&site, &format!("{shared} --param mistake=true"), &shared);
+    assert!(mistake(&wrong, "result_differs", "prepare").contains("instead of 40"));
+}
+
+#[test]
+fn script_that_resumes_by_itself_is_tested_unchanged() {
+    let site = with_samples("one-node.toml");
+    let script = |words| format!("--strict --resume -- python3 unchanged.py {words}");
+    let [wrong, right] = pair(&site, &script("in-place"), &script("saves-at-start"));
+    let text = mistake(&wrong, "run_fails", "unchanged");
+    assert!(
+        text.contains("SIGKILL during save") && text.contains("JSONDecodeError"),
+        "{text}"
+    );
+    assert_eq!(
+        right["workflows"][0]["coverage"][0]["killed_after"], 5,
+        "{right:#}"
+    );
+
+    let (code, report) = test(&site, &script("never-saves"));
+    assert!(code == 3 && doubt(&report, "never_saves:unchanged").contains("no save"));
+    for (planted, kind) in &[
+        ("momentum", "result_differs"),
+        ("never-loads", "checkpoint_ignored"),
+    ][..amount(1, 2)]
+    {
+        mistake(&test(&site, &script(planted)).1, kind, "unchanged");
     }
 }
 

@@ -1,7 +1,7 @@
 //! The files in `cluster-config`, used as an operator does.
 //!
 //! * `site`: starts a file. * `shell`: runs scripts on its machines. * `shipped`: its example. * `disasters`: the runbooks.
-//! * `growth`: changes of its shape. * `chaos`, `layouts`, `mistakes`: `mesonctl chaos`.
+//! * `growth`: changes of its shape. * `chaos`, `layouts`, `mistakes`, `verdicts`: `mesonctl chaos`.
 //! * `stores`: a store for each region. * `residency`: data that stays in its region.
 //! * `independence`: a region that is cut off, and one that is destroyed.
 //! * `verification`: damaged data. * `local_reads`: what a region sees.
@@ -21,4 +21,5 @@ mod shell;
 mod shipped;
 mod site;
 mod stores;
+mod verdicts;
 mod verification;

@@ -189,12 +189,13 @@ pub async fn run(
                         abandoned: &Notify::new(),
                         shared: shared.as_ref(),
                         is_doubtful: &AtomicBool::new(false),
+                        has_saved: &AtomicBool::new(false),
                     };
                     let outcome = Box::pin(attempt.run(&mut stop)).await;
                     if let Some(shared) = &shared {
                         Box::pin(spark::delete_shared_folder(&attempt, shared.clone())).await;
                     }
-                    moments.end(outcome).await
+                    outcome
                 }
                 Err(outcome) => outcome,
             };
@@ -287,9 +288,21 @@ struct Attempt<'a> {
     shared: Option<&'a SharedFolder>,
     /// Whether the results may lack files, so that they must not be cached.
     is_doubtful: &'a AtomicBool,
+    /// Whether it has requested a checkpoint.
+    has_saved: &'a AtomicBool,
 }
 
 impl Attempt<'_> {
+    /// Returns whether this attempt or an earlier one has a checkpoint.
+    fn has_checkpoint(&self) -> bool {
+        self.payload.spec.checkpoint.is_some() || self.has_saved.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the next attempt would start with the files of this one.
+    fn resumes_from_files(&self) -> bool {
+        self.payload.spec.options.resumes && !self.has_checkpoint()
+    }
+
     async fn run(&self, stop: &mut StopSignal) -> Outcome {
         let _transfers = self.report_transfers();
         let preparation = async {
@@ -342,6 +355,7 @@ impl Attempt<'_> {
             )
             .await;
         }
+        let outcome = self.moments.end(outcome, &self.payload.spec).await;
         if self.workdir.keeps() {
             Box::pin(salvage::store(self, &outcome, &secrets.masker(), stop)).await;
         }
@@ -384,8 +398,11 @@ impl Attempt<'_> {
         let start = || Moment::Start {
             task: spec.task.clone(),
             folder: self.layout.root().display().to_string(),
+            work_folder: self.workdir.of_process(self.layout).display().to_string(),
+            checkpoint_folder: self.layout.checkpoint().display().to_string(),
             checkpoint: spec.checkpoint.as_ref().map_or(0, |it| it.number),
             is_preemptible: spec.preemptible,
+            resumes: spec.options.resumes,
         };
         self.moments.pass(start).await;
         let step = Box::pin(self.run_and_serve(&provided.local, secrets, &mut stop_process));
@@ -396,10 +413,6 @@ impl Attempt<'_> {
         };
         drop(progress);
         let full_disk = self.workdir.make_room(self).await;
-        self.workdir.has_checkpoint.store(
-            training.has_checkpoint.load(Ordering::Relaxed),
-            Ordering::Relaxed,
-        );
         if !self.files.is_untouched() {
             report.finish().await;
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meson_core::run::{FailureCause, LaunchSpec};
 use meson_protocol::moments::{Moment, Order};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -110,7 +111,7 @@ impl Moments {
     }
 
     /// Returns the outcome to report. An attempt that a fault has ended has an infrastructure failure.
-    pub(super) async fn end(&self, outcome: Outcome) -> Outcome {
+    pub(super) async fn end(&self, outcome: Outcome, spec: &LaunchSpec) -> Outcome {
         let Some(connection) = &self.0 else {
             return outcome;
         };
@@ -121,11 +122,15 @@ impl Moments {
             Outcome::Killed(_) => connection.orders.notice.is_cancelled(),
             _ => false,
         };
-        match is_stopped || connection.orders.lose.is_cancelled() {
-            true => Outcome::failed(TaskFailure::infrastructure(
-                "mesonctl chaos has interrupted this attempt",
-            )),
-            false => outcome,
+        if !is_stopped && !connection.orders.lose.is_cancelled() {
+            return outcome;
         }
+        let mut failure =
+            TaskFailure::infrastructure("mesonctl chaos has interrupted this attempt");
+        if spec.options.resumes {
+            // This cause counts against no limit. Other steps reset their count with each checkpoint.
+            failure.0.cause = Some(FailureCause::Preempted(Box::new(spec.task.clone())));
+        }
+        Outcome::failed(failure)
     }
 }

@@ -1,6 +1,5 @@
 //! Stores the files of a script that ends without a success.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meson_core::definition::KEPT_FILES;
@@ -26,8 +25,7 @@ pub(super) async fn store(
     masker: &Masker,
     stop: &mut StopSignal,
 ) {
-    let resumes = attempt.payload.spec.options.resumes
-        && !attempt.workdir.has_checkpoint.load(Ordering::Relaxed);
+    let resumes = attempt.resumes_from_files();
     let is_stopped = match outcome {
         Outcome::Killed(_) => true,
         Outcome::Completed(it)

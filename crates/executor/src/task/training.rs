@@ -83,7 +83,6 @@ pub(super) struct Training<'a> {
     /// Stops the process.
     stop: watch::Sender<Option<Stop>>,
     has_ended: CancellationToken,
-    pub(super) has_checkpoint: AtomicBool,
     has_notice: AtomicBool,
     has_saved_after_notice: CancellationToken,
     is_stopped: AtomicBool,
@@ -125,7 +124,6 @@ impl<'a> Training<'a> {
             stop,
             reporting: Mutex::default(),
             has_ended: CancellationToken::new(),
-            has_checkpoint: attempt.payload.spec.checkpoint.is_some().into(),
             has_notice: false.into(),
             has_saved_after_notice: CancellationToken::new(),
             is_stopped: false.into(),
@@ -305,8 +303,7 @@ impl<'a> Training<'a> {
     /// A step that resumes by itself stops when it does not seem to save, so that there is time to store its files.
     async fn stop_before_end_of_job(&self) -> Infallible {
         self.attempt.context.ends_soon.cancelled().await;
-        if self.attempt.payload.spec.options.resumes && !self.has_checkpoint.load(Ordering::Relaxed)
-        {
+        if self.attempt.resumes_from_files() {
             // A script that saves often has no long pause.
             for (quiet, patience) in [(2_000, 10), (250, 5)] {
                 let quiet = self
@@ -329,7 +326,7 @@ impl<'a> Training<'a> {
     }
 
     fn may_save(&self) -> bool {
-        self.attempt.payload.spec.preemptible || self.has_checkpoint.load(Ordering::Relaxed)
+        self.attempt.payload.spec.preemptible || self.attempt.has_checkpoint()
     }
 
     fn promise_notice(&self) {
@@ -383,7 +380,7 @@ impl<'a> Training<'a> {
         // The failure of a checkpoint for which the step has not waited.
         let mut late_error = None;
         while let Some(request) = self.next_request().await {
-            self.has_checkpoint.store(true, Ordering::Relaxed);
+            self.attempt.has_saved.store(true, Ordering::Relaxed);
             self.promise_notice();
             let is_last = self.has_notice.load(Ordering::Relaxed);
             // A trial must not train beyond the decision about it.

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use meson_core::definition::Replication;
 use meson_harness::{
-    cluster::{Cluster, Http},
+    cluster::{Cluster, Http, run_id},
     command::interruption,
     history::Recorder,
     settings::{Group, Settings, Timing},
@@ -140,12 +140,12 @@ struct Training {
 impl Training {
     async fn submit(cluster: &Cluster, options: &Options, param: &str) -> Result<Self> {
         let printed = cluster
-            .mesonctl(&["run", &options.workflow, "--param", param])
+            .mesonctl(&["run", &options.workflow, "--param", param, "--json"])
             .await?;
         Ok(Self {
             http: Http::new()?,
             url: cluster.directory().nodes[&2].clone(),
-            run: printed.trim().to_owned(),
+            run: run_id(&printed)?,
             began: Instant::now(),
             lost_at: None,
             is_shown: true,

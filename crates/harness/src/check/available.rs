@@ -18,15 +18,20 @@ pub(super) fn check(history: &History) -> Findings {
                 text,
             } => failed
                 .entry((fault, operation))
-                .or_insert((Vec::new(), text))
+                .or_insert((Vec::new(), text, entry.at))
                 .0
                 .push(node),
             _ => {}
         }
     }
-    for ((_, operation), (mut nodes, text)) in failed {
+    for ((_, operation), (mut nodes, text, at)) in failed {
         nodes.sort_unstable();
-        findings.add(format!("{operation} through nodes {nodes:?}"), text);
+        findings.add_late(
+            history,
+            at,
+            format!("{operation} through nodes {nodes:?}"),
+            text,
+        );
     }
     findings
 }

@@ -32,7 +32,11 @@ pub(super) fn check(history: &History) -> Findings {
             "succeeded" => {}
             "failed" | "cancelled" if blamed.contains(&id) || (is_called && !blamed.is_empty()) => {
             }
-            "running" => findings.add(id, "did not end, although its shard has a majority"),
+            "running" => findings.add_unfinished(
+                history,
+                id,
+                "did not end, although its shard has a majority",
+            ),
             state => findings.add(
                 id,
                 format!(

@@ -10,7 +10,7 @@ pub(super) fn check(history: &History) -> Findings {
     let mut findings = Findings::of(Promise::Elsewhere);
     for entry in &history.entries {
         if let What::StoodStill { text } = &entry.what {
-            findings.add("the cluster", text.clone());
+            findings.add_late(history, entry.at, "the cluster", text);
         }
     }
     for (id, run) in &history.end.runs {

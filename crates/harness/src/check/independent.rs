@@ -9,9 +9,13 @@ pub(super) fn check(history: &History) -> Findings {
         if let What::ProjectWork {
             operation,
             error: Some(error),
+            is_late,
         } = &entry.what
         {
-            findings.add(operation, error);
+            match is_late {
+                true => findings.add_late(history, entry.at, operation, error),
+                false => findings.add(operation, error),
+            }
         }
     }
     findings
@@ -25,7 +29,11 @@ mod tests {
 
     fn work(error: Option<&str>) -> Entry {
         let (operation, error) = ("a promotion".to_owned(), error.map(str::to_owned));
-        let what = What::ProjectWork { operation, error };
+        let what = What::ProjectWork {
+            operation,
+            error,
+            is_late: false,
+        };
         Entry { at: 1_200, what }
     }
 

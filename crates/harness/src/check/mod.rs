@@ -29,7 +29,7 @@ use std::{collections::BTreeSet, fmt};
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{History, What};
+use crate::history::{History, Millis, What, slowness};
 
 /// The promises of the design.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -84,6 +84,8 @@ pub enum Mark {
     Kept,
     /// There is no evidence, or a part was not tested.
     Unseen,
+    /// Only deadlines were missed, on a machine that was too slow.
+    Unclear,
     Broken,
 }
 
@@ -211,13 +213,13 @@ impl Promise {
         let is_whole = all
             .clone()
             .all(|(history, _)| self.untested(history).is_empty());
-        match all
-            .flat_map(|(_, violations)| violations)
-            .any(|it| it.promise == self)
-        {
-            true => Mark::Broken,
-            false if has_evidence && is_whole => Mark::Kept,
-            false => Mark::Unseen,
+        let violations = all.flat_map(|(_, violations)| violations);
+        let own = violations.filter(|it| it.promise == self);
+        match own.map(|it| it.is_unclear).min() {
+            Some(false) => Mark::Broken,
+            Some(true) => Mark::Unclear,
+            None if has_evidence && is_whole => Mark::Kept,
+            None => Mark::Unseen,
         }
     }
 
@@ -252,6 +254,9 @@ pub struct Violation {
     pub subject: String,
     /// The problem and its evidence.
     pub text: String,
+    /// It is a missed deadline, and the machine of the test was too slow.
+    #[serde(skip)]
+    pub is_unclear: bool,
 }
 
 impl fmt::Display for Violation {
@@ -260,6 +265,7 @@ impl fmt::Display for Violation {
             promise,
             subject,
             text,
+            ..
         } = self;
         write!(f, "{}: {subject}: {text}", promise.text())
     }
@@ -284,7 +290,24 @@ impl Findings {
             promise: self.promise,
             subject: subject.to_string(),
             text: text.into(),
+            is_unclear: false,
         });
+    }
+
+    /// Adds a deadline that was missed at this time. Lost or wrong data is never such a finding.
+    fn add_late(&mut self, history: &History, at: Millis, subject: impl fmt::Display, text: &str) {
+        let excuse = slowness::excuse(&history.entries, at);
+        self.found.push(Violation {
+            promise: self.promise,
+            subject: subject.to_string(),
+            is_unclear: excuse.is_some(),
+            text: excuse.map_or_else(|| text.to_owned(), |it| format!("{text}; {it}")),
+        });
+    }
+
+    /// Adds work that was not done at the end of the test.
+    fn add_unfinished(&mut self, history: &History, subject: impl fmt::Display, text: &str) {
+        self.add_late(history, history.span().1, subject, text);
     }
 }
 
@@ -326,6 +349,26 @@ mod tests {
     #[test]
     fn good_history_has_no_violation() {
         assert_eq!(check(&samples::good()), []);
+    }
+
+    #[test]
+    fn slow_machine_excuses_a_deadline_but_no_lost_run() {
+        let mut history = samples::good();
+        let text = "node 2 is not healthy".to_owned();
+        for what in [
+            What::SlowHost { for_ms: 30_000 },
+            What::NotRecovered { text },
+        ] {
+            let at = 100_000;
+            history.entries.push(crate::history::Entry { at, what });
+        }
+        history.end.runs.remove(samples::RUN);
+        let found = check(&history);
+        let mark = |it: Promise| it.mark(std::iter::once((&history, &found[..])));
+        assert_eq!(
+            [Promise::Recovery, Promise::Durable].map(mark),
+            [Mark::Unclear, Mark::Broken]
+        );
     }
 
     #[test]

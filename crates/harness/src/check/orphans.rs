@@ -16,12 +16,17 @@ pub(super) fn check(history: &History) -> Findings {
             let whose = known.map_or("of no run".to_owned(), |run| {
                 format!("of a run that {}", run.state)
             });
-            findings.add(&task.id, format!("is {} at the end, {whose}", task.state));
+            findings.add_unfinished(
+                history,
+                &task.id,
+                &format!("is {} at the end, {whose}", task.state),
+            );
         }
     }
     let all_ended = history.end.runs.values().all(|run| run.state != "running");
     for process in history.end.processes.iter().filter(|_| all_ended) {
-        findings.add(
+        findings.add_unfinished(
+            history,
             process,
             "still runs on an agent, although every run has ended",
         );

@@ -11,7 +11,7 @@ pub(super) fn check(history: &History) -> Findings {
             problem: Some(problem),
         } = &entry.what
         {
-            findings.add(part, problem);
+            findings.add_late(history, entry.at, part, problem);
         }
     }
     findings

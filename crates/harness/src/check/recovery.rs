@@ -6,8 +6,12 @@ use crate::history::{History, What};
 pub(super) fn check(history: &History) -> Findings {
     let mut findings = Findings::of(Promise::Recovery);
     for entry in &history.entries {
-        if let What::NotRecovered { text } = &entry.what {
-            findings.add("the cluster", text.clone());
+        match &entry.what {
+            What::NotRecovered { text } => {
+                findings.add_late(history, entry.at, "the cluster", text)
+            }
+            What::BadlyRecovered { text } => findings.add("the cluster", text),
+            _ => {}
         }
     }
     findings

@@ -1,36 +1,29 @@
 //! Finds temporary files that one step writes and another one reads, and hides them as another machine would.
 //!
-//! All agents of a copy share one disk, so such a file would always be there. The harness sees each path that a step opens. A file
-//! counts as written by a step if its modification time is within that step's attempt.
+//! All agents of a copy share one disk, so such a file would always be there. The harness sees each path that a step opens.
+//!
+//! The same calls show the [`OutsideFiles`], and the saves of a script that resumes by itself.
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
-use std::fs::{self, File};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 use anyhow::Result;
 use meson_launcher::left;
 use nix::libc;
 use nix::poll::PollTimeout;
+use tokio::sync::mpsc;
 
+use super::file_calls::{Access, CALLS, FileCall, Held, path_of};
+use super::outside_files::OutsideFiles;
 use super::syscalls::{self, Listener, Next};
-use crate::history::Millis;
 
 /// The folders that each machine has for itself.
 const LOCAL: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
-/// The times of files are from a coarse clock, which is behind by up to this time.
-const COARSE_MS: Millis = 20;
-/// The calls whose second argument is a path. A step must not see a hidden file with `stat` either.
-const CALLS: [libc::c_long; 5] = [
-    libc::SYS_openat,
-    libc::SYS_newfstatat,
-    libc::SYS_statx,
-    libc::SYS_faccessat,
-    libc::SYS_faccessat2,
-];
+/// Each thread of a step has at most one call that waits.
+const MOST_WAITING: usize = 4_096;
 
 /// A file that one step has left for another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,20 +36,38 @@ pub(crate) struct Passed {
 struct Attempt {
     step: String,
     folder: PathBuf,
-    began: Millis,
-    ended: Millis,
+    /// The calls for the files in this folder are reported.
+    reported: Option<PathBuf>,
+}
+
+struct Writer {
+    step: String,
+    /// The time of the file before this run. SQLite opens for writing also to read.
+    modified: Option<SystemTime>,
+}
+
+fn modified(path: &Path) -> Option<SystemTime> {
+    let file = fs::symlink_metadata(path)
+        .ok()
+        .filter(fs::Metadata::is_file);
+    file?.modified().ok()
 }
 
 #[derive(Default)]
 struct Watched {
     /// The folder of the cluster. Meson moves the files in it.
     own: PathBuf,
+    /// Those that run.
     attempts: BTreeMap<usize, Attempt>,
+    /// The local files that the newest run has opened for writing.
+    writers: BTreeMap<PathBuf, Writer>,
     hides: bool,
     /// In the newest run.
     passed: Vec<Passed>,
     /// In the newest run that has hidden files.
     hidden: Vec<Passed>,
+    outside: OutsideFiles,
+    reports: Option<mpsc::Sender<FileCall>>,
 }
 
 /// Cheap to clone.
@@ -64,7 +75,17 @@ struct Watched {
 pub(crate) struct LocalFiles(Arc<Mutex<Watched>>);
 
 /// Dropping it ends the watch of a run, and brings the hidden files back.
-pub(crate) struct Watch(LocalFiles);
+pub(crate) struct Watch {
+    files: LocalFiles,
+    reports: mpsc::Receiver<FileCall>,
+}
+
+impl Watch {
+    /// Returns the next call for a file in a reported folder. A cancelled call loses nothing.
+    pub(crate) async fn next(&mut self) -> Option<FileCall> {
+        self.reports.recv().await
+    }
+}
 
 fn aside(path: &Path) -> PathBuf {
     path.with_added_extension("hidden-by-mesonctl-chaos")
@@ -72,8 +93,9 @@ fn aside(path: &Path) -> PathBuf {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut watched = self.0.lock();
+        let mut watched = self.files.lock();
         watched.attempts.clear();
+        watched.writers.clear();
         if std::mem::take(&mut watched.hides) {
             for Passed { path, .. } in &watched.hidden {
                 let _ = match path.exists() {
@@ -105,27 +127,31 @@ impl LocalFiles {
         if hides {
             watched.hidden.clear();
         }
-        Watch(self.clone())
+        watched.outside.begin_run();
+        let (sender, reports) = mpsc::channel(MOST_WAITING);
+        watched.reports = Some(sender);
+        let files = self.clone();
+        Watch { files, reports }
     }
 
-    pub(crate) fn begin(&self, number: usize, step: String, folder: PathBuf, now: Millis) {
-        let (began, ended) = (now, Millis::MAX);
-        self.lock().attempts.insert(
-            number,
-            Attempt {
-                step,
-                folder,
-                began,
-                ended,
-            },
-        );
+    /// Begins an attempt in `folder`. The [`Watch`] gets its calls for the files in `reported`.
+    pub(crate) fn begin(
+        &self,
+        number: usize,
+        step: String,
+        folder: PathBuf,
+        reported: Option<PathBuf>,
+    ) {
+        let attempt = Attempt {
+            step,
+            folder,
+            reported,
+        };
+        self.lock().attempts.insert(number, attempt);
     }
 
-    pub(crate) fn end(&self, number: usize, now: Millis) {
-        self.lock()
-            .attempts
-            .entry(number)
-            .and_modify(|it| it.ended = now);
+    pub(crate) fn end(&self, number: usize) {
+        self.lock().attempts.remove(&number);
     }
 
     pub(crate) fn passed(&self) -> Vec<Passed> {
@@ -136,20 +162,25 @@ impl LocalFiles {
         self.lock().hidden.clone()
     }
 
+    /// Returns the outside files that the newest run has read, and only an earlier one has written. Each has its step.
+    pub(crate) fn left_over(&self) -> Vec<(String, PathBuf)> {
+        self.lock().outside.left_over()
+    }
+
     /// Watches the process that `spawn` starts, and its children.
     pub(super) fn around<T: Send>(&self, spawn: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let files = self.clone();
-        syscalls::intercept(&CALLS, spawn, move |it| files.serve(&it))
+        syscalls::intercept(CALLS, spawn, move |it| files.serve(&Arc::new(it)))
     }
 
-    fn serve(&self, listener: &Listener) {
+    fn serve(&self, listener: &Arc<Listener>) {
         loop {
             match listener.next(PollTimeout::NONE) {
                 Next::Ended => return,
                 Next::Nothing => {}
                 Next::Call(call) => {
-                    self.lock().see(&call);
-                    listener.let_continue(call.id);
+                    let (listener, id) = (Arc::clone(listener), call.id);
+                    self.lock().see(&call, Held { listener, id });
                 }
             }
         }
@@ -157,36 +188,64 @@ impl LocalFiles {
 }
 
 impl Watched {
-    fn see(&mut self, call: &libc::seccomp_notif) -> Option<()> {
-        let is_open = libc::c_long::from(call.data.nr) == libc::SYS_openat;
-        let is_read = is_open && call.data.args[2] as i32 & libc::O_ACCMODE != libc::O_WRONLY;
-        if self.attempts.len() < 2 || !(is_read || (self.hides && !is_open)) {
+    fn see(&mut self, call: &libc::seccomp_notif, held: Held) -> Option<()> {
+        let access = Access::of(call);
+        if self.attempts.is_empty() || (access == Access::Stat && !self.hides) {
             return None;
         }
-        let path = path_at(call.pid, call.data.args[1])?;
-        if path.starts_with(&self.own) || !LOCAL.iter().any(|it| path.starts_with(it)) {
+        let (path, pid) = (path_of(call)?, i32::try_from(call.pid).ok()?);
+        let name_in =
+            |it: &Attempt| Some(path.strip_prefix(it.reported.as_ref()?).ok()?.to_owned());
+        if access != Access::Stat && self.attempts.values().any(|it| name_in(it).is_some()) {
+            let (number, attempt) = attempt_of(&self.attempts, pid)?;
+            let call = FileCall {
+                attempt: number,
+                name: name_in(attempt)?,
+                path,
+                access,
+                _held: held,
+            };
+            return self.reports.as_ref()?.try_send(call).ok();
+        }
+        if path.starts_with(&self.own) {
             return None;
         }
-        let file = fs::symlink_metadata(&path).ok();
-        let file = file.filter(|it| it.is_file() && it.uid() == nix::unistd::geteuid().as_raw())?;
-        let written = u64::try_from(file.mtime() * 1_000 + file.mtime_nsec() / 1_000_000).ok()?;
-        let covers =
-            |it: &&Attempt| (it.began.saturating_sub(COARSE_MS)..=it.ended).contains(&written);
-        let writer = self.attempts.values().rfind(covers)?;
-        let reader = self.attempt_of(i32::try_from(call.pid).ok()?)?;
-        if self
-            .attempts
-            .values()
-            .filter(covers)
-            .any(|it| it.step == reader.step)
-        {
+        let step = || Some(attempt_of(&self.attempts, pid)?.1.step.clone());
+        if access.reads() {
+            self.outside.read(&path);
+        }
+        if access.writes() {
+            self.outside.write(&path, step);
+        }
+        LOCAL.iter().find(|it| path.starts_with(it))?;
+        if access.reads() || access == Access::Stat {
+            self.find_passed(&path, pid);
+        }
+        if access.writes() {
+            let step = &attempt_of(&self.attempts, pid)?.1.step;
+            let writer = self.writers.entry(path).or_insert_with_key(|path| Writer {
+                step: step.clone(),
+                modified: modified(path),
+            });
+            if !access.reads() {
+                writer.step.clone_from(step);
+            }
+        }
+        Some(())
+    }
+
+    /// Takes a local file that a process is about to read.
+    fn find_passed(&mut self, path: &Path, pid: i32) -> Option<()> {
+        // A step can rename a whole folder.
+        let writer = path.ancestors().find_map(|it| self.writers.get(it))?;
+        let reader = &attempt_of(&self.attempts, pid)?.1.step;
+        if *reader == writer.step || Some(modified(path)?) == writer.modified {
             return None;
         }
-        let (writer, reader) = (writer.step.clone(), reader.step.clone());
         let passed = Passed {
-            path,
-            writer,
-            reader,
+            path: path.to_owned(),
+            writer: writer.step.clone(),
+            reader: reader.clone(),
         };
         if self.hides {
             fs::rename(&passed.path, aside(&passed.path)).ok()?;
@@ -196,26 +255,17 @@ impl Watched {
         }
         Some(())
     }
-
-    /// Returns the running attempt in whose folder a process or one of its ancestors works.
-    fn attempt_of(&self, pid: i32) -> Option<&Attempt> {
-        let ancestors = std::iter::successors(Some(pid), |it| left::parent(*it));
-        ancestors
-            .filter_map(left::working_directory)
-            .find_map(|folder| {
-                let mut running = self.attempts.values().filter(|it| it.ended == Millis::MAX);
-                running.find(|it| folder.starts_with(&it.folder))
-            })
-    }
 }
 
-/// Reads a path in the memory of a process.
-fn path_at(pid: u32, address: u64) -> Option<PathBuf> {
-    let mut bytes = [0; libc::PATH_MAX as usize];
-    let count = File::open(format!("/proc/{pid}/mem"))
-        .ok()?
-        .read_at(&mut bytes, address)
-        .ok()?;
-    let end = bytes[..count].iter().position(|it| *it == 0)?;
-    Some(OsStr::from_bytes(&bytes[..end]).into())
+/// Returns the running attempt in whose folder a process or one of its ancestors works, with its number.
+fn attempt_of(attempts: &BTreeMap<usize, Attempt>, pid: i32) -> Option<(usize, &Attempt)> {
+    let ancestors = std::iter::successors(Some(pid), |it| left::parent(*it));
+    let found = ancestors
+        .filter_map(left::working_directory)
+        .find_map(|folder| {
+            let is_in = |it: &PathBuf| folder.starts_with(it);
+            let mut running = attempts.iter();
+            running.find(|(_, it)| is_in(&it.folder) || it.reported.as_ref().is_some_and(is_in))
+        });
+    found.map(|(number, it)| (*number, it))
 }

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use meson_protocol::api::RunAccepted;
 use tokio::process::Command;
 
 use super::{Cluster, READY, SyncDelay};
@@ -143,4 +144,14 @@ impl Cluster {
             .into_iter()
             .try_for_each(|node| self.start_node(node))
     }
+}
+
+/// Returns the id in the output of `mesonctl run --json`.
+///
+/// # Errors
+/// The output has another form.
+pub fn run_id(printed: &str) -> Result<String> {
+    let accepted: RunAccepted = serde_json::from_str(printed)
+        .with_context(|| format!("cannot read the id of the run in {printed:?}"))?;
+    Ok(accepted.id.to_string())
 }

@@ -5,19 +5,22 @@
 //! * `disk`: a disk that can be full. * `clocks`: a clock that can be set.
 //! * `outages`: takes disks, pools and the store away, with `syncs` and `relay`.
 //! * `power`: ends a coordinator without closing its sockets.
-//! * `local_files`: files that steps pass through the disk of an agent. `syscalls` lets the harness see them.
+//! * `local_files`: files that steps pass through the disk of an agent. `outside_files`: those that runs leave for each other.
+//!   `syscalls` and `file_calls` let the harness see them.
 //! * `group`: a command of the user.
 //!
 //! Everything that is started here also ends here. Nothing else is touched.
 
 mod clocks;
 mod disk;
+mod file_calls;
 mod group;
 mod layout;
 mod local_files;
 mod membership;
 mod mesos;
 mod outages;
+mod outside_files;
 mod pods;
 mod power;
 mod reading;
@@ -53,11 +56,15 @@ use crate::{
 };
 
 pub use self::{
-    clocks::library as clock_library, disk::SmallDisk, layout::Directory, reading::Reading,
-    view::Leaders,
+    clocks::library as clock_library, disk::SmallDisk, layout::Directory, membership::run_id,
+    reading::Reading, view::Leaders,
 };
 pub(crate) use self::{
-    group::ProcessGroup, local_files::LocalFiles, power::SilentSockets, syncs::SyncDelay,
+    file_calls::FileCall,
+    group::ProcessGroup,
+    local_files::{LocalFiles, Watch},
+    power::SilentSockets,
+    syncs::SyncDelay,
 };
 
 /// Pause between two checks of a state.

@@ -182,6 +182,9 @@ pub enum What {
         operation: String,
         /// `None`: it has the right result.
         error: Option<String>,
+        /// Whether the error is a missed deadline.
+        #[serde(default)]
+        is_late: bool,
     },
     /// The machine or the cluster does not allow this test, or a part of it.
     ProjectSkipped { reason: String },
@@ -206,9 +209,22 @@ pub enum What {
     },
     /// No run is active any longer, or the time limit is over.
     Over,
+    /// The machine of the test was too slow for this time, until now.
+    SlowHost { for_ms: Millis },
+    /// The cluster has recovered wrongly. More time would not help.
+    BadlyRecovered { text: String },
     /// The cluster did not recover in time.
     NotRecovered {
         /// The missing condition.
         text: String,
     },
+}
+
+impl What {
+    pub(crate) fn is_failed_recovery(&self) -> bool {
+        matches!(
+            self,
+            Self::NotRecovered { .. } | Self::BadlyRecovered { .. }
+        )
+    }
 }

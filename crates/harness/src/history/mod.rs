@@ -6,6 +6,7 @@
 //! * `end`: the state of the cluster at the end.
 //! * `automation`: the work of the owners who use limits, triggers and signals.
 //! * `training`: reports of trainings and trials.
+//! * `slowness`: the times in which the machine of the test was too slow.
 //! * `verdicts`: the findings about the user's layout and workflows.
 
 pub mod automation;
@@ -13,6 +14,7 @@ mod effects;
 mod end;
 mod entry;
 mod record;
+pub(crate) mod slowness;
 pub mod training;
 pub mod verdicts;
 

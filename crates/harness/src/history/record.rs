@@ -95,7 +95,9 @@ impl Recorder {
             | What::Aimed { text } => {
                 eprintln!("  {seconds:8.2} s  {text}");
             }
-            What::NotRecovered { text } => eprintln!("  {seconds:8.2} s  NOT RECOVERED: {text}"),
+            What::NotRecovered { text } | What::BadlyRecovered { text } => {
+                eprintln!("  {seconds:8.2} s  NOT RECOVERED: {text}")
+            }
             What::StoodStill { text } => eprintln!("  {seconds:8.2} s  DID NOT CONTINUE: {text}"),
             What::Unavailable {
                 node,
@@ -107,6 +109,7 @@ impl Recorder {
             What::ProjectWork {
                 operation,
                 error: Some(error),
+                ..
             } => eprintln!("  {seconds:8.2} s  FAILED: {operation}: {error}"),
             What::WentOn { after_ms } => {
                 eprintln!(

@@ -2,8 +2,9 @@
 
 use meson_protocol::api::Loss;
 use meson_protocol::curves::Point;
-use meson_protocol::survival::weaknesses;
-use serde::Serialize;
+use meson_protocol::survival::{rows, weaknesses};
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Verdicts {
@@ -13,12 +14,45 @@ pub struct Verdicts {
 }
 
 impl Verdicts {
-    /// Returns a sentence with its remedy for each weakness of the layout.
+    /// Returns each weakness of the layout that is not accepted: the names of its parts, and a sentence with its remedy.
     #[must_use]
-    pub fn weaknesses(&self) -> Vec<String> {
-        weaknesses(&Vec::from_iter(
-            self.layout.iter().map(|it| it.loss.clone()),
-        ))
+    pub fn weaknesses(&self) -> Vec<(Vec<String>, String)> {
+        let open = self.layout.iter().filter(|it| !it.is_accepted);
+        let losses = Vec::from_iter(open.map(|it| it.loss.clone()));
+        let weakness = |(_, alike): (String, &[Loss])| {
+            Some((
+                alike.iter().map(weakness_name).collect(),
+                weaknesses(alike).pop()?,
+            ))
+        };
+        rows(&losses).filter_map(weakness).collect()
+    }
+
+    /// Lets the findings with these names pass.
+    pub(crate) fn accept(&mut self, names: &[String]) {
+        for part in &mut self.layout {
+            part.is_accepted =
+                part.loss.remedy.is_some() && names.contains(&weakness_name(&part.loss));
+        }
+        for WorkflowVerdict {
+            mistakes,
+            doubts,
+            accepted,
+            ..
+        } in &mut self.workflows
+        {
+            let mistakes = mistakes.extract_if(.., |it| names.contains(&it.name()));
+            let doubts = doubts.0.extract_if(.., |it| names.contains(&it.name));
+            let all = mistakes
+                .map(|it| (it.name(), it.text))
+                .chain(doubts.map(|it| (it.name, it.text)));
+            accepted.extend(all.map(|(name, text)| Accepted { name, text }));
+        }
+    }
+
+    pub(crate) fn has_accepted(&self) -> bool {
+        self.layout.iter().any(|it| it.is_accepted)
+            || self.workflows.iter().any(|it| !it.accepted.is_empty())
     }
 
     #[must_use]
@@ -28,6 +62,29 @@ impl Verdicts {
     }
 }
 
+/// Shortens a long command for a message.
+pub(crate) fn short_name(name: &str) -> String {
+    match name.char_indices().nth(60) {
+        Some((end, _)) if name.contains(' ') => format!("{}…", &name[..end]),
+        _ => name.to_owned(),
+    }
+}
+
+/// Returns the name of a finding for `--accept`.
+fn finding_name(kind: &str, subject: &str) -> String {
+    match subject {
+        "" => kind.to_owned(),
+        _ => format!("{kind}:{subject}"),
+    }
+}
+
+fn weakness_name(loss: &Loss) -> String {
+    finding_name(
+        "weak_layout",
+        loss.part().trim_end().replace(' ', "-").as_str(),
+    )
+}
+
 /// The prediction for one part of the layout, and its test.
 #[derive(Clone, Debug, Serialize)]
 pub struct PartVerdict {
@@ -35,6 +92,8 @@ pub struct PartVerdict {
     pub loss: Loss,
     /// Whether the prediction was right. `None`: the test did not take this part away.
     pub confirmed: Option<bool>,
+    #[serde(rename = "accepted")]
+    pub is_accepted: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -44,13 +103,16 @@ pub struct WorkflowVerdict {
     /// The runs without a fault.
     pub rehearsals: Vec<String>,
     pub trials: Vec<Trial>,
+    pub coverage: Vec<Coverage>,
+    #[serde(serialize_with = "with_names")]
     pub mistakes: Vec<Mistake>,
+    pub accepted: Vec<Accepted>,
     /// Results that differ even without a fault.
     pub not_comparable: Vec<String>,
     /// The faults that were left out, with the reason.
     pub not_tested: Vec<String>,
-    /// Why the test cannot say that the workflow is right, each with a remedy.
-    pub doubts: Vec<String>,
+    #[serde(flatten)]
+    pub doubts: Doubts,
     #[serde(skip)]
     pub plots: Vec<Plot>,
 }
@@ -70,6 +132,97 @@ impl WorkflowVerdict {
             self.mistakes.push(mistake);
         }
     }
+
+    /// Adds a doubt, unless there is one with its name.
+    pub(crate) fn doubt(&mut self, doubt: Doubt) {
+        if self.doubts.0.iter().all(|it| it.name != doubt.name) {
+            self.doubts.0.push(doubt);
+        }
+    }
+}
+
+fn with_names<S: Serializer>(mistakes: &[Mistake], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Named<'a> {
+        name: String,
+        #[serde(flatten)]
+        mistake: &'a Mistake,
+    }
+    let named = mistakes.iter().map(|mistake| Named {
+        name: mistake.name(),
+        mistake,
+    });
+    serializer.collect_seq(named)
+}
+
+/// Why the test cannot say that a workflow is right.
+#[derive(Clone, Debug, Serialize)]
+pub struct Doubt {
+    /// For `--accept`.
+    pub name: String,
+    /// With the remedy.
+    pub text: String,
+    #[serde(skip)]
+    pub fails: Fails,
+}
+
+impl Doubt {
+    pub(crate) fn new(kind: &str, step: &str, fails: Fails, text: impl Into<String>) -> Self {
+        let (name, text) = (finding_name(kind, step), text.into());
+        Self { name, text, fails }
+    }
+}
+
+/// When a doubt gives the exit code 3. A test that has passed in an earlier release must not fail without `--strict`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fails {
+    Always,
+    /// Also with `--strict`.
+    IfQuick,
+    IfStrict,
+}
+
+/// In JSON, `unclear` has these, and `doubts` only their texts.
+#[derive(Clone, Debug, Default)]
+pub struct Doubts(pub Vec<Doubt>);
+
+impl Serialize for Doubts {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_map(Some(2))?;
+        fields.serialize_entry("doubts", &Vec::from_iter(self.0.iter().map(|it| &it.text)))?;
+        fields.serialize_entry("unclear", &self.0)?;
+        fields.end()
+    }
+}
+
+/// A mistake or a doubt that the user has named with `--accept`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Accepted {
+    pub name: String,
+    pub text: String,
+}
+
+/// The checkpoints of one step, in the run that kills it after each.
+#[derive(Clone, Debug, Serialize)]
+pub struct Coverage {
+    /// With its iteration.
+    pub step: String,
+    /// In a run without a fault.
+    pub checkpoints: u32,
+    pub killed_after: u32,
+    /// The saves beyond `checkpoints`.
+    pub repeated_saves: u32,
+    /// The time of the work that it did twice, without its starts.
+    pub repeated_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RunEnd {
+    Succeeded,
+    Failed,
+    /// It was cancelled after the time limit.
+    Hung,
 }
 
 /// One run with aimed faults.
@@ -81,6 +234,10 @@ pub struct Trial {
     pub hits: Vec<Hit>,
     /// The number of compared values, files and curves, and of passed checks.
     pub compared: usize,
+    pub end: RunEnd,
+    /// `None`: the user's check has not run.
+    #[serde(rename = "passed_check")]
+    pub has_passed_check: Option<bool>,
 }
 
 /// One fault in one step.
@@ -130,9 +287,10 @@ impl Reaction {
 #[serde(rename_all = "snake_case")]
 pub enum Likeness {
     Same,
-    /// Most are the same, and the others are not comparable.
+    /// Unclear: some are the same, and others were not compared.
     PartlySame,
     Differs,
+    /// Unclear: half or more differ even without a fault.
     NotComparable,
     /// It has no results, or the run has failed.
     Nothing,
@@ -143,9 +301,8 @@ impl Likeness {
     pub fn name(self) -> &'static str {
         match self {
             Self::Same => "same",
-            Self::PartlySame => "same where comparable",
+            Self::PartlySame | Self::NotComparable => "unclear",
             Self::Differs => "DIFFERS",
-            Self::NotComparable => "not comparable",
             Self::Nothing => "-",
         }
     }
@@ -159,6 +316,15 @@ pub struct Mistake {
     pub run: String,
     pub text: String,
     pub remedy: String,
+}
+
+impl Mistake {
+    /// Returns its name for `--accept`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let kind = serde_json::json!(self.kind);
+        finding_name(kind.as_str().unwrap_or_default(), &self.step)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -1,54 +1,63 @@
-//! Compares what a step has left after faults with what it has left in the rehearsals. Everything here is pure.
+//! Compares what a step has left after faults with what it has left in the rehearsals. Each result is equal, different or unclear.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::ignored::inner_name;
 use super::results::{Curve, Left};
+use super::saves::without_numbers;
+use super::stored::{self, CONTENT, Lines, Numbers, PATH, ROUNDING, Stored};
 use crate::history::verdicts::Likeness;
-
-/// A longer value is cut in a message.
-const SHOWN_CHARACTERS: usize = 160;
-/// Ends the text that stands for a file or folder that is too large to open.
-pub(super) const ONLY_DIGESTS: &str = "only digests are compared";
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Comparison {
     /// The number of equal values, files and curves.
     pub(super) same: usize,
-    /// A sentence for each.
-    pub(super) differences: Vec<String>,
-    /// The names of those that differ between the rehearsals.
-    pub(super) unstable: Vec<String>,
+    pub(super) differences: Vec<Difference>,
+    pub(super) unclear: Vec<Unclear>,
     /// The comparable metrics, each with the first step at which it differs.
     pub(super) curves: Vec<(String, Option<i64>)>,
 }
 
-/// Removes the curves, outputs, files and fields that have one of these names in their path.
-pub(super) fn ignore(left: &mut Left, names: &[String]) {
-    fn remove(value: &mut Value, path: &str, is_ignored: &impl Fn(&str) -> bool) {
-        if let Value::Object(fields) = value {
-            fields.retain(|key, inner| {
-                let path = inner_path(path, key);
-                remove(inner, &path, is_ignored);
-                !is_ignored(&path)
-            });
-        }
-    }
-    let is_ignored = |path: &str| {
-        let has_name = |name: &String| format!("/{path}/").contains(&format!("/{name}/"));
-        names.iter().any(has_name)
-    };
-    left.curves.retain(|name, _| !is_ignored(name));
-    remove(&mut left.outputs, "", &is_ignored);
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Difference {
+    pub(super) text: String,
+    pub(super) evidence: Evidence,
+    pub(super) files: Option<Files>,
 }
 
-/// Types and wrappers are not part of a path.
-fn inner_path(path: &str, key: &str) -> String {
-    match key.starts_with(['(', '$']) {
-        true => path.to_owned(),
-        false => format!("{path}/{key}"),
-    }
+/// The paths of a file without a fault, and after faults.
+pub(super) type Files = [String; 2];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    Curve,
+    Value,
+    Missing,
+    Text(Lines),
+}
+
+/// A result that was not compared.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Unclear {
+    /// Like `the curve loss`.
+    pub(super) title: String,
+    /// The value of `--ignore` that leaves it out. Empty: there is none.
+    pub(super) name: String,
+    pub(super) why: Why,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Why {
+    /// It differs between the rehearsals.
+    Random,
+    /// The order of the steps has decided which of them succeed.
+    OtherWinners,
+    /// The run with faults has no point of this curve at the usual steps.
+    NoPoints,
+    /// It differs after faults, but that proves nothing. The text shows how.
+    Unreadable(String, Option<Files>),
 }
 
 impl Comparison {
@@ -58,19 +67,26 @@ impl Comparison {
             return comparison;
         };
         for (name, expected) in &first.curves {
-            let others = Vec::from_iter(rehearsals.iter().map(|it| it.curves.get(name)));
-            if others
-                .iter()
-                .any(|it| it.is_none_or(|it| first_difference(expected, it).is_some()))
-            {
-                comparison.unstable.push(format!("the curve {name}"));
-            } else if let Some(found) = disturbed.curves.get(name) {
-                comparison.add_curve(name, expected, found);
-            }
+            let mut others = rehearsals.iter().map(|it| it.curves.get(name));
+            let found = disturbed.curves.get(name);
+            let why = match found.filter(|it| it.keys().any(|step| expected.contains_key(step))) {
+                _ if others
+                    .any(|it| it.is_none_or(|it| first_difference(expected, it).is_some())) =>
+                {
+                    Why::Random
+                }
+                Some(found) => {
+                    comparison.add_curve(name, expected, found);
+                    continue;
+                }
+                None => Why::NoPoints,
+            };
+            let (title, name) = (format!("the curve {name}"), name.clone());
+            comparison.unclear.push(Unclear { title, name, why });
         }
         if disturbed.has_succeeded && rehearsals.iter().all(|it| it.has_succeeded) {
             let outputs = Vec::from_iter(rehearsals.iter().map(|it| Some(&it.outputs)));
-            comparison.add_value("", &outputs, Some(&disturbed.outputs));
+            comparison.add_value("", &outputs, Some(&disturbed.outputs), None);
         }
         comparison
     }
@@ -78,67 +94,291 @@ impl Comparison {
     fn add_curve(&mut self, name: &str, expected: &Curve, found: &Curve) {
         let difference = first_difference(expected, found);
         self.curves.push((name.to_owned(), difference));
-        match difference {
-            None => self.same += usize::from(found.keys().any(|it| expected.contains_key(it))),
-            Some(step) => self.differences.push(format!(
-                "the curve {name} differs from step {step} on: {} instead of {}",
-                found[&step], expected[&step]
-            )),
+        let Some(step) = difference else {
+            self.same += 1;
+            return;
+        };
+        let title = format!("the curve {name}");
+        let text = format!(
+            "from step {step} on: {} instead of {}",
+            found[&step], expected[&step]
+        );
+        let mut numbers = Numbers::default();
+        for (step, expected) in expected {
+            found
+                .get(step)
+                .into_iter()
+                .for_each(|it| numbers.add(*expected, *it));
+        }
+        match numbers.is_significant {
+            true => self.differences.push(Difference {
+                text: format!("{title} differs {text}"),
+                evidence: Evidence::Curve,
+                files: None,
+            }),
+            false => self.unclear.push(Unclear {
+                title,
+                name: name.to_owned(),
+                why: Why::Unreadable(format!("{text}, {ROUNDING}"), None),
+            }),
         }
     }
 
-    fn add_value(&mut self, path: &str, rehearsals: &[Option<&Value>], found: Option<&Value>) {
-        let objects = Option::<Vec<_>>::from_iter(rehearsals.iter().map(|it| (*it)?.as_object()));
-        if let (Some(objects), Some(Value::Object(found))) = (objects, found) {
+    /// `files` are the versions of the file that has this value.
+    fn add_value(
+        &mut self,
+        name: &str,
+        rehearsals: &[Option<&Value>],
+        found: Option<&Value>,
+        files: Option<&Files>,
+    ) {
+        let fields = |value: Option<&'_ Value>| {
+            value.is_some_and(|it| it.is_object() && Stored::of(it).is_none())
+        };
+        let expected = rehearsals.first().copied().flatten();
+        if fields(found) && rehearsals.iter().all(|it| fields(*it)) {
+            let own = expected.zip(found).and_then(|(a, b)| files_of(a, b));
             // A further file after a fault is not a wrong result.
-            for key in BTreeSet::from_iter(objects.iter().flat_map(|it| it.keys())) {
-                let inner = Vec::from_iter(objects.iter().map(|it| it.get(key)));
-                self.add_value(&inner_path(path, key), &inner, found.get(key));
+            let objects = rehearsals.iter().filter_map(|it| (*it)?.as_object());
+            let keys = BTreeSet::from_iter(objects.flat_map(|it| it.keys()));
+            for key in keys.into_iter().filter(|it| *it != PATH) {
+                let inner = Vec::from_iter(rehearsals.iter().map(|it| (*it)?.get(key)));
+                let found = found.and_then(|it| it.get(key));
+                self.add_value(
+                    &inner_name(name, key),
+                    &inner,
+                    found,
+                    own.as_ref().or(files),
+                );
             }
             return;
         }
-        let mut name = format!("the output {}", path.trim_start_matches('/'));
-        if found
-            .and_then(Value::as_str)
-            .is_some_and(|it| it.ends_with(ONLY_DIGESTS))
-        {
-            name = format!("{name} (too large to open, so {ONLY_DIGESTS})");
-        }
+        let title = format!("the output {name}");
+        let stable = Option::<Vec<_>>::from_iter(rehearsals.iter().copied());
         // One item of a list that differs by chance makes all its items doubtful.
-        match (rehearsals.first().copied().flatten(), found) {
-            _ if rehearsals.windows(2).any(|it| it[0] != it[1]) => self.unstable.push(name),
-            (Some(expected), Some(found)) if expected == found => {
-                self.same += usize::from(!found.is_null())
-            }
-            (Some(expected), Some(found)) => {
-                let [found, expected] = [found, expected].map(Value::to_string);
-                let is_short = |it: &String| it.chars().count() <= SHOWN_CHARACTERS;
-                let is_digest = |it: &String| it.contains("\"sha256:");
-                self.differences.push(
-                    match [&found, &expected]
-                        .iter()
-                        .all(|it| is_short(it) && !is_digest(it))
-                    {
-                        true => format!("{name} differs: {found} instead of {expected}"),
-                        false => format!("{name} differs"),
-                    },
-                );
-            }
-            (_, None) => self
-                .differences
-                .push(format!("{name} differs: it is missing")),
-            (None, _) => {}
+        let is_stable = |all: &Vec<&Value>| {
+            all.iter()
+                .skip(1)
+                .all(|it| Gap::of(name, all[0], it).is_none())
+        };
+        let Some(expected) = expected.filter(|_| stable.as_ref().is_some_and(is_stable)) else {
+            // A name that only some runs have often contains a time.
+            let name = stable.map_or_else(|| without_numbers(name), |_| name.to_owned());
+            let (title, why) = (format!("the output {name}"), Why::Random);
+            return self.unclear.push(Unclear { title, name, why });
+        };
+        let gap = match found {
+            Some(found) => Gap::of(name, expected, found),
+            None => Some(Gap::new(
+                Some(Evidence::Missing),
+                "it is missing".to_owned(),
+            )),
+        };
+        let Some(gap) = gap else {
+            self.same += usize::from(!expected.is_null());
+            return;
+        };
+        let files = gap.files.or(files.cloned());
+        match gap.evidence {
+            Some(evidence) => self.differences.push(Difference {
+                text: format!("{title} differs: {}", gap.text),
+                evidence,
+                files,
+            }),
+            None => self.unclear.push(Unclear {
+                title,
+                name: name.to_owned(),
+                why: Why::Unreadable(gap.text, files),
+            }),
         }
     }
 
+    pub(super) fn random(&self) -> impl Iterator<Item = &Unclear> {
+        let all = self.unclear.iter();
+        all.filter(|it| matches!(it.why, Why::Random | Why::OtherWinners))
+    }
+
+    pub(super) fn is_equal_where_stable(&self) -> bool {
+        self.differences.is_empty() && self.unclear.len() == self.random().count()
+    }
+
+    /// Both forms of an unclear result give the verdict "unclear". Without `--strict`, only the first fails a test.
     pub(super) fn likeness(&self) -> Likeness {
-        match (self.differences.len(), self.same, self.unstable.len()) {
+        match (self.differences.len(), self.same, self.unclear.len()) {
             (1.., ..) => Likeness::Differs,
             (0, 0, 0) => Likeness::Nothing,
             (0, _, 0) => Likeness::Same,
-            // A counter of epochs beside random weights shows nothing.
-            (0, same, unstable) if same <= unstable => Likeness::NotComparable,
+            (0, same, _) if (same.max(1)..).contains(&self.random().count()) => {
+                Likeness::NotComparable
+            }
             _ => Likeness::PartlySame,
+        }
+    }
+}
+
+fn files_of(expected: &Value, found: &Value) -> Option<Files> {
+    let path = |it: &Value| Some(it.get(PATH)?.as_str()?.to_owned());
+    Some([path(expected)?, path(found)?])
+}
+
+/// How two values differ.
+struct Gap {
+    /// `None`: the difference proves nothing.
+    evidence: Option<Evidence>,
+    text: String,
+    files: Option<Files>,
+}
+
+impl Gap {
+    fn new(evidence: Option<Evidence>, text: String) -> Self {
+        let files = None;
+        Self {
+            evidence,
+            text,
+            files,
+        }
+    }
+
+    /// `None`: they are equal.
+    fn of(name: &str, expected: &Value, found: &Value) -> Option<Self> {
+        if expected == found {
+            return None;
+        }
+        let mut walk = Walk {
+            name,
+            ..Walk::default()
+        };
+        walk.add(expected, found);
+        // The other numbers beside an array are its shape.
+        let numbers = match walk.arrays.different > 0 && !walk.numbers.is_significant {
+            true => std::mem::take(&mut walk.arrays),
+            false => std::mem::take(&mut walk.numbers),
+        };
+        let text = match expected.is_number() {
+            true => format!("{found} instead of {expected}"),
+            false => numbers.to_string(),
+        };
+        if numbers.is_significant {
+            walk.find(Some(Evidence::Value), text);
+        } else if numbers.different > 0 {
+            walk.find(None, format!("{text}, {ROUNDING}"));
+        }
+        let files = walk.files;
+        walk.gap.map(|gap| Self { files, ..gap })
+    }
+}
+
+/// Visits all parts of two values.
+#[derive(Default)]
+struct Walk<'a> {
+    name: &'a str,
+    /// The first difference that is not between numbers. One with evidence replaces one without.
+    gap: Option<Gap>,
+    numbers: Numbers,
+    arrays: Numbers,
+    /// The first file that differs.
+    files: Option<Files>,
+}
+
+impl Walk<'_> {
+    fn find(&mut self, evidence: Option<Evidence>, text: String) {
+        if self
+            .gap
+            .as_ref()
+            .is_none_or(|it| it.evidence.is_none() && evidence.is_some())
+        {
+            self.gap = Some(Gap::new(evidence, text));
+        }
+    }
+
+    fn add(&mut self, expected: &Value, found: &Value) {
+        if let Some(files) = files_of(expected, found) {
+            if expected[CONTENT] != found[CONTENT] {
+                self.files.get_or_insert(files);
+            }
+            return self.add(&expected[CONTENT], &found[CONTENT]);
+        }
+        let (a, b) = (Stored::of(expected), Stored::of(found));
+        if a.is_some() || b.is_some() {
+            return self.add_stored(expected == found, a, b);
+        }
+        let different = Some(Evidence::Value);
+        match (expected, found) {
+            (Value::Number(a), Value::Number(b)) if a == b || a.as_f64() != b.as_f64() => {
+                self.numbers
+                    .add(a.as_f64().unwrap_or(0.0), b.as_f64().unwrap_or(0.0));
+            }
+            (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
+                a.iter().zip(b).for_each(|(a, b)| self.add(a, b));
+            }
+            (Value::Array(a), Value::Array(b)) => {
+                self.find(
+                    different,
+                    format!("a list has {} items instead of {}", b.len(), a.len()),
+                );
+            }
+            (Value::Object(a), Value::Object(b))
+                if a.len() == b.len() && a.keys().all(|it| b.contains_key(it)) =>
+            {
+                a.iter().for_each(|(key, a)| self.add(a, &b[key]));
+            }
+            _ if expected == found => {}
+            _ => {
+                let [found, expected] = [found, expected].map(|it| stored::shown(&it.to_string()));
+                self.find(different, format!("{found} instead of {expected}"));
+            }
+        }
+    }
+
+    fn add_stored(&mut self, is_equal: bool, expected: Option<Stored>, found: Option<Stored>) {
+        let different = Some(Evidence::Value);
+        match (expected, found) {
+            (
+                Some(Stored::Array { kind, file }),
+                Some(Stored::Array {
+                    kind: other,
+                    file: found,
+                }),
+            ) => {
+                if (kind != other || !self.arrays.add_arrays(&kind, &file, &found)) && !is_equal {
+                    self.find(
+                        different,
+                        "an array has another length, type or content".to_owned(),
+                    );
+                }
+            }
+            _ if is_equal => {}
+            (Some(Stored::Text(expected)), Some(Stored::Text(found))) => {
+                match stored::text_difference(&expected, &found) {
+                    Some((lines, text)) if stored::may_be_log(self.name, lines) => {
+                        self.find(
+                            None,
+                            format!("{text}, which may be a message of the restart"),
+                        );
+                    }
+                    Some((lines, text)) => self.find(Some(Evidence::Text(lines)), text),
+                    None => {}
+                }
+            }
+            (_, Some(Stored::Different(lines))) => {
+                self.find(
+                    different,
+                    format!("the command of --compare exits with 1{lines}"),
+                );
+            }
+            (Some(Stored::Large(_)), Some(Stored::Large(_))) => {
+                self.find(
+                    None,
+                    "its digest differs, and it is too large to open".to_owned(),
+                );
+            }
+            (Some(Stored::Bytes(_)), Some(Stored::Bytes(_))) => {
+                self.find(
+                    None,
+                    "its bytes differ, but the test cannot read their format".to_owned(),
+                );
+            }
+            _ => self.find(different, "it has another format".to_owned()),
         }
     }
 }
@@ -159,12 +399,26 @@ mod tests {
     use super::*;
 
     fn left(outputs: Value, loss: &[f64]) -> Left {
+        let curve = Curve::from_iter((1..).zip(loss.iter().copied()));
         Left {
             has_succeeded: true,
             outputs,
-            curves: [("loss".to_owned(), (1..).zip(loss.iter().copied()).collect())].into(),
+            curves: (!loss.is_empty())
+                .then(|| ("loss".to_owned(), curve))
+                .into_iter()
+                .collect(),
             ..Left::default()
         }
+    }
+
+    fn texts(comparison: &Comparison) -> Vec<&str> {
+        Vec::from_iter(comparison.differences.iter().map(|it| it.text.as_str()))
+    }
+
+    /// Compares outputs with those of two equal rehearsals.
+    fn compared(usual: Value, disturbed: Value) -> Comparison {
+        let usual = left(usual, &[]);
+        Comparison::of(&[usual.clone(), usual], &left(disturbed, &[]))
     }
 
     #[test]
@@ -177,10 +431,13 @@ mod tests {
         };
         let found = Comparison::of(&[run(1.5, 7), run(1.5, 8)], &run(2.5, 9));
         assert_eq!(
-            found.differences,
+            texts(&found),
             ["the output result/weight differs: 2.5 instead of 1.5"]
         );
-        assert_eq!(found.unstable, ["the output result/seconds"]);
+        assert_eq!(
+            Vec::from_iter(found.random().map(|it| &it.name)),
+            ["result/seconds"]
+        );
     }
 
     #[test]
@@ -189,12 +446,16 @@ mod tests {
         let rehearsals = [run(&[f64::NAN, 2.0, 1.0]), run(&[f64::NAN, 2.0, 1.0])];
         let found = Comparison::of(&rehearsals, &run(&[f64::NAN, 2.5, 1.5]));
         assert_eq!(
-            found.differences,
+            texts(&found),
             ["the curve loss differs from step 2 on: 2.5 instead of 2"]
         );
         assert_eq!(
             Comparison::of(&rehearsals, &run(&[f64::NAN, 2.0])).likeness(),
             Likeness::Same
+        );
+        assert_eq!(
+            Comparison::of(&rehearsals, &run(&[])).unclear[0].why,
+            Why::NoPoints
         );
     }
 
@@ -214,24 +475,43 @@ mod tests {
     }
 
     #[test]
-    fn ignored_names_are_whole_parts_of_a_path() {
-        let outputs = json!({"out/a.pt": {"config": {"mode": 1, "model": 2}, "mode": 3}});
-        let mut found = left(outputs, &[1.0]);
-        ignore(&mut found, &["config/mode", "loss"].map(str::to_owned));
-        let rest = json!({"out/a.pt": {"config": {"model": 2}, "mode": 3}});
-        assert!(found.outputs == rest && found.curves.is_empty());
+    fn missing_file_differs() {
+        let whole = json!({"files": {"best.pt": 1, "last.pt": 2}});
+        let found = compared(whole, json!({"files": {"last.pt": 2}}));
+        assert_eq!(
+            texts(&found),
+            ["the output files/best.pt differs: it is missing"]
+        );
     }
 
     #[test]
-    fn missing_file_differs() {
-        let whole = left(json!({"files": {"best.pt": 1, "last.pt": 2}}), &[]);
-        let found = Comparison::of(
-            &[whole.clone(), whole],
-            &left(json!({"files": {"last.pt": 2}}), &[]),
+    fn list_states_the_size_of_its_difference() {
+        let found = compared(
+            json!({"w": [[1, 2], [3, 4]]}),
+            json!({"w": [[1, 2.5], [3, 2]]}),
         );
         assert_eq!(
-            found.differences,
-            ["the output files/best.pt differs: it is missing"]
+            texts(&found),
+            ["the output w differs: 2 of 4 numbers, by up to 2.00e0"]
+        );
+    }
+
+    #[test]
+    fn difference_in_the_last_digit_is_unclear() {
+        let found = compared(json!({"loss": 0.3}), json!({"loss": 0.1 + 0.2}));
+        assert!(found.differences.is_empty() && found.unclear.len() == 1);
+    }
+
+    #[test]
+    fn other_bytes_prove_nothing_but_hide_no_number() {
+        let model = |bytes: &str, rate| json!({"model": [Stored::Bytes(bytes.to_owned()), rate]});
+        let found = compared(model("a", 1), model("b", 1));
+        assert!(
+            found.differences.is_empty() && matches!(found.unclear[0].why, Why::Unreadable(..))
+        );
+        assert_eq!(
+            compared(model("a", 1), model("b", 2)).likeness(),
+            Likeness::Differs
         );
     }
 }

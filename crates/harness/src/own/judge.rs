@@ -1,30 +1,24 @@
 //! Turns the end of a run with faults into mistakes, and into the result of each interrupted step.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::Result;
 use meson_core::definition::{Definition, Join, NodeKind};
 
-use super::aim::{Habit, Place};
-use super::compare::{Comparison, ignore};
+use super::aim::Place;
+use super::causes::{self, Circumstances};
+use super::compare::{Comparison, Unclear, Why};
 use super::contents::Contents;
+use super::doubts::{MOST_NAMED, versions};
+use super::ignored;
 use super::results::{Curve, Left, Results};
 use super::session::{Ending, Session};
 use super::subject::is_of_user;
-use crate::history::What;
-use crate::history::verdicts::{Likeness, Mistake, MistakeKind, Plot, Reaction, WorkflowVerdict};
+use crate::history::verdicts::{Doubt, Fails, Mistake, MistakeKind, Plot, WorkflowVerdict};
+use crate::history::{What, slowness};
 
-const USUAL_CAUSES: &str = "usually the checkpoint lacks a part of the state: the optimizer or its schedule, a random state, or the \
-    position in the data. Or the step repeats or skips an epoch after it has loaded the checkpoint, or keeps a file outside of it. If the \
-    difference does not matter, add --ignore NAME";
-const REPLAY: &str = "a dynamic function runs again after a fault, and must make the same calls; read clocks, random numbers and \
-    outside data in a step";
-const REPEATABLE: &str = "a step can run again after any part of its work; make it safe to repeat, and let it end if its \
-    checkpoint has all the work";
 const MOST_PLOTS: usize = 12;
 const MOST_POINTS: usize = 400;
-/// The differences that a mistake names.
-const MOST_NAMED: usize = 3;
 
 /// The runs of a workflow without a fault.
 pub(super) struct Reference {
@@ -48,10 +42,6 @@ impl Reference {
         disturbed: &Results,
     ) -> Result<Comparisons> {
         let (asker, mut all) = (session.asker(), Vec::new());
-        let contents = Contents {
-            asker: &asker,
-            folder: &session.folder,
-        };
         let is_by_chance = self.has_other_winners(disturbed);
         for (place, found) in disturbed.iter().filter(|(it, _)| self.is_of_user(it)) {
             let rehearsals = self.results.iter().map(|it| it.get(place).cloned());
@@ -63,15 +53,34 @@ impl Reference {
                 .iter_mut()
                 .chain([&mut found])
                 .map(|it| &mut it.outputs);
-            contents.open(outputs.collect()).await?;
+            let contents = Contents {
+                asker: &asker,
+                folder: &session.folder,
+                ignored: &session.own.ignored,
+                comparer: session.comparer.as_ref(),
+                unanswered: Default::default(),
+            };
+            contents.open("", outputs.collect()).await?;
             for left in rehearsals.iter_mut().chain([&mut found]) {
-                ignore(left, &session.own.ignored);
+                ignored::remove(left, &session.own.ignored);
             }
             let mut comparison = Comparison::of(&rehearsals, &found);
-            if is_by_chance && !std::mem::take(&mut comparison.differences).is_empty() {
-                let name = "its result, because other trials or branches have won";
-                comparison.unstable.push(name.to_owned());
+            for Unclear { name, why, .. } in &mut comparison.unclear {
+                if let (Why::Unreadable(text, _), Some(reason)) =
+                    (why, contents.unanswered.borrow().get(name))
+                {
+                    *text = format!("{text}; {reason}");
+                }
+            }
+            if is_by_chance && !comparison.is_equal_where_stable() {
+                comparison.differences.clear();
                 comparison.curves.clear();
+                comparison.unclear.retain(|it| it.why == Why::Random);
+                comparison.unclear.push(Unclear {
+                    title: "its result, because other trials or branches have won".to_owned(),
+                    name: String::new(),
+                    why: Why::OtherWinners,
+                });
             }
             all.push((found.finished_at, place.clone(), comparison));
         }
@@ -106,12 +115,19 @@ impl Reference {
                 .any(|it| winners(it) != winners(disturbed))
     }
 
-    /// Returns the mistake in a run that has not succeeded. `None`: it has, or Meson is at fault. `faults` is like `SIGKILL halfway`.
+    /// Returns whether this is a trial of a search. Faults can let it train for longer than in a rehearsal.
+    pub(super) fn is_trial(&self, place: &Place) -> bool {
+        let step = self.definition.step_named(&place.step);
+        step.is_some_and(|(_, it)| it.search.is_some())
+    }
+
+    /// Returns the mistake in a run that has not succeeded. `faults` is like `SIGKILL halfway`.
+    /// `None`: it has succeeded, Meson is at fault, or the machine was too slow, which the verdict then states.
     pub(super) fn failure(
         &self,
         session: &Session,
-        run: &str,
-        ending: &Ending,
+        verdict: &mut WorkflowVerdict,
+        (run, ending): (&str, &Ending),
         faults: &str,
     ) -> Option<Mistake> {
         let (kind, step, text) = match ending {
@@ -124,7 +140,7 @@ impl Reference {
                 step.clone(),
                 format!("the run fails after {faults}: {error}"),
             ),
-            Ending::Hung(why) => (
+            Ending::Hung { why, .. } => (
                 MistakeKind::RunHangs,
                 String::new(),
                 format!(
@@ -135,7 +151,18 @@ impl Reference {
         };
         let run = run.to_owned();
         session.recorder.note(What::Blamed { run: run.clone() });
-        let remedy = self.remedy(&step, REPEATABLE);
+        if let Ending::Hung { at, .. } = ending
+            && let Some(excuse) = slowness::excuse(&session.recorder.entries(), *at)
+        {
+            verdict.doubt(Doubt::new(
+                "slow_machine",
+                "",
+                Fails::Always,
+                format!("{text}\n{excuse}"),
+            ));
+            return None;
+        }
+        let remedy = self.remedy(&step, causes::REPEATABLE);
         Some(Mistake {
             kind,
             step,
@@ -149,7 +176,7 @@ impl Reference {
     pub(super) fn remedy(&self, step: &str, usual: &str) -> String {
         let step = self.definition.step_named(step);
         let is_function = step.is_some_and(|(_, it)| it.options.dynamic);
-        if is_function { REPLAY } else { usual }.to_owned()
+        if is_function { causes::REPLAY } else { usual }.to_owned()
     }
 
     /// Adds the curves of a run to the plots. One that differs replaces one that does not.
@@ -206,24 +233,23 @@ impl Reference {
     }
 }
 
-/// Returns the mistake of the first step that differs. `faults` names those that a step has got.
+/// Returns the mistake of the first step that differs. `faults` names those that a step has got, and what it has done.
 pub(super) fn difference(
     run: &str,
     comparisons: &Comparisons,
-    faults: impl Fn(&Place) -> String,
+    faults: impl Fn(&Place) -> (String, Circumstances),
 ) -> Option<Mistake> {
     let mut differing = comparisons
         .iter()
         .filter(|(_, it)| !it.differences.is_empty());
     let (place, first) = differing.next()?;
-    let mut text = format!("step {place} differs after {}", faults(place));
-    text.extend(
-        first
-            .differences
-            .iter()
-            .take(MOST_NAMED)
-            .map(|it| format!("\n{it}")),
-    );
+    let (faults, circumstances) = faults(place);
+    let mut text = format!("step {place} differs after {faults}");
+    let named = &first.differences[..first.differences.len().min(MOST_NAMED)];
+    for in_file in named.chunk_by(|a, b| a.files == b.files) {
+        text.extend(in_file.iter().map(|it| format!("\n{}", it.text)));
+        text.push_str(&versions(in_file[0].files.as_ref()));
+    }
     if let Some(more @ 1..) = first.differences.len().checked_sub(MOST_NAMED) {
         text.push_str(&format!("\n{more} more of its results differ"));
     }
@@ -243,7 +269,7 @@ pub(super) fn difference(
         step: place.step.clone(),
         run: run.to_owned(),
         text,
-        remedy: USUAL_CAUSES.to_owned(),
+        remedy: causes::of(first, circumstances),
     })
 }
 
@@ -257,62 +283,4 @@ pub(super) fn failed_check(run: &str, faults: &str, problem: &str) -> Mistake {
         remedy: "a step can run twice; give each outside effect a key, such as the id of the run, and skip it if that key exists"
             .to_owned(),
     }
-}
-
-/// Returns why the trials do not show that a workflow is right.
-pub(super) fn doubts(verdict: &WorkflowVerdict, habits: &BTreeMap<Place, Habit>) -> Vec<String> {
-    const SEEDS: &str = "set all seeds, or name what does not matter with --ignore";
-    let hits = Vec::from_iter(verdict.trials.iter().flat_map(|it| &it.hits));
-    if hits.is_empty() {
-        return vec![
-            "no step was interrupted; choose parameters with which the steps run".to_owned(),
-        ];
-    }
-    if verdict.trials.iter().all(|it| it.compared == 0) && !verdict.not_comparable.is_empty() {
-        return vec![format!("all results differ even without a fault; {SEEDS}")];
-    }
-    let mut doubts = BTreeSet::new();
-    for (place, habit) in habits {
-        let own = Vec::from_iter(hits.iter().filter(|it| it.step == place.to_string()));
-        let resumed = Vec::from_iter(own.iter().filter(|it| it.reaction == Reaction::Resumed));
-        let step = &place.step;
-        if habit.has_state && habit.saves == 0 && !own.is_empty() && resumed.is_empty() {
-            doubts.insert(format!(
-                "step {step} writes to its checkpoint folder, but never commits it, so it restarts after each fault; call meson.checkpoint() after each save"
-            ));
-        }
-        if resumed
-            .iter()
-            .any(|it| it.result == Likeness::NotComparable)
-        {
-            doubts.insert(format!(
-                "step {step} resumes, but half or more of its results differ even without a fault; {SEEDS}"
-            ));
-        }
-    }
-    doubts.into_iter().collect()
-}
-
-/// Returns a line for each step with results that differ between the rehearsals.
-pub(super) fn not_comparable<'a>(
-    comparisons: impl Iterator<Item = &'a (Place, Comparison)>,
-) -> Vec<String> {
-    let mut by_step = BTreeMap::<&str, BTreeSet<&str>>::new();
-    for (place, comparison) in comparisons.filter(|(_, it)| !it.unstable.is_empty()) {
-        by_step
-            .entry(&place.step)
-            .or_default()
-            .extend(comparison.unstable.iter().map(String::as_str));
-    }
-    let line = |(step, names): (&str, BTreeSet<&str>)| {
-        let more = names.len().saturating_sub(MOST_NAMED);
-        let more = if more > 0 {
-            format!(", and {more} more")
-        } else {
-            String::new()
-        };
-        let names = Vec::from_iter(names.into_iter().take(MOST_NAMED));
-        format!("step {step}: {}{more}", names.join(", "))
-    };
-    by_step.into_iter().map(line).collect()
 }

@@ -8,11 +8,12 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::causes::Circumstances;
 use super::examination::Examined;
-use super::judge;
 use super::session::{Ending, READABLE_WITHIN, Session};
+use super::{doubts, judge};
 use crate::history::What;
-use crate::history::verdicts::WorkflowVerdict;
+use crate::history::verdicts::{RunEnd, WorkflowVerdict};
 use crate::waiting::repeat;
 
 const PAUSE: Duration = Duration::from_secs(1);
@@ -69,17 +70,18 @@ async fn keep_active(
         reference,
         mut verdict,
     } = examined;
-    let mut started = 0;
+    let mut ends = Vec::new();
     while !*stopped.borrow() {
         // The cluster may refuse it during a fault.
         if let Ok(run) = session.submit(&subject).await {
-            started += 1;
             // A run may wait for as long as a fault lasts.
             let limit = async {
                 let _ = stopped.clone().wait_for(|it| *it).await;
                 sleep(session.own.limit + RECOVERY).await;
+                Ok(())
             };
-            let ending = Box::pin(session.follow(&run, None, limit)).await?;
+            let ending = Box::pin(session.follow(&run, limit)).await?;
+            ends.push(ending.kind());
             match &ending {
                 Ending::Succeeded(results) => {
                     let deadline = Instant::now() + READABLE_WITHIN;
@@ -87,10 +89,14 @@ async fn keep_active(
                         repeat(deadline, async || reference.compare(session, results).await);
                     let comparisons = Box::pin(compared).await?;
                     reference.plot(&mut verdict, FAULTS, results, &comparisons);
-                    if let Some(mistake) =
-                        judge::difference(&run, &comparisons, |_| FAULTS.to_owned())
-                    {
+                    if let Some(mistake) = judge::difference(&run, &comparisons, |_| {
+                        (FAULTS.to_owned(), Circumstances::default())
+                    }) {
                         verdict.blame(mistake);
+                    }
+                    for (place, comparison) in &comparisons {
+                        let doubts = doubts::of_results(&place.step, &[comparison], false);
+                        doubts.into_iter().for_each(|it| verdict.doubt(it));
                     }
                     if !verdict.has_failed_check()
                         && let Some(problem) = session.check(&run).await?
@@ -99,9 +105,11 @@ async fn keep_active(
                     }
                 }
                 // A run that was cancelled now may have waited for Meson. The first promise reports it.
-                Ending::Hung(_) => {}
+                Ending::Hung { .. } => {}
                 Ending::Failed { .. } => {
-                    if let Some(mistake) = reference.failure(session, &run, &ending, FAULTS) {
+                    if let Some(mistake) =
+                        reference.failure(session, &mut verdict, (&run, &ending), FAULTS)
+                    {
                         verdict.blame(mistake);
                     }
                 }
@@ -109,9 +117,13 @@ async fn keep_active(
         }
         sleep(PAUSE).await;
     }
+    let count = |end| ends.iter().filter(|it| **it == end).count();
     let text = format!(
-        "runs of {} during the faults: {started}; each was compared with the rehearsals",
-        subject.name
+        "runs of {} during the faults: {} compared with the rehearsals, {} failed, {} hung",
+        subject.name,
+        count(RunEnd::Succeeded),
+        count(RunEnd::Failed),
+        count(RunEnd::Hung)
     );
     session.recorder.note(What::Measured { text });
     Ok(verdict)

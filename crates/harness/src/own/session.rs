@@ -1,24 +1,20 @@
-//! Runs a workflow of the user once, injects the aimed faults, and reads what the run has left.
+//! Runs a workflow of the user once, and reads what the run has left.
 
-use std::collections::BTreeMap;
-use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use meson_core::ids::{RunId, TaskId};
 use meson_core::run::view::RunView;
 use meson_protocol::api::{EventView, RunDetail};
-use meson_protocol::moments::{Moment, Order};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::aim::{Course, Place, Shot};
-use super::moments::Moments;
+use super::comparer::Comparer;
 use super::results::{self, Results};
+use super::shell::{self, Exit, LINES_SHOWN};
 use super::subject::{Mesonctl, Subject};
-use crate::cluster::{Directory, Http, LocalFiles, ProcessGroup};
-use crate::history::{Recorder, What};
+use crate::cluster::{Directory, Http, run_id};
+use crate::history::verdicts::RunEnd;
+use crate::history::{Millis, Recorder, What};
 use crate::observe::Asker;
 use crate::settings::OwnWorkflows;
 use crate::waiting::repeat;
@@ -26,10 +22,6 @@ use crate::waiting::repeat;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// During a fault, the store or a shard may be away.
 pub(super) const READABLE_WITHIN: Duration = Duration::from_secs(600);
-/// The number of shown lines from the end of the output of a check, or of a run that hangs.
-const LINES_SHOWN: usize = 10;
-/// The place of `MESON_CHECKPOINT` in the folder of an attempt.
-const CHECKPOINT_FOLDER: &str = "training/checkpoint";
 
 /// The tested cluster, and the user's options. Cheap to clone.
 #[derive(Clone)]
@@ -41,6 +33,7 @@ pub(crate) struct Session {
     pub(super) own: OwnWorkflows,
     /// For downloaded files and the output of checks.
     pub(super) folder: PathBuf,
+    pub(super) comparer: Option<Comparer>,
 }
 
 /// How a run has ended.
@@ -52,15 +45,22 @@ pub(super) enum Ending {
         /// False: the step had too many infrastructure failures.
         is_of_user: bool,
     },
-    /// It was cancelled after the time limit. The text is from `mesonctl explain` and its log.
-    Hung(String),
+    /// It was cancelled after the time limit.
+    Hung {
+        /// From `mesonctl explain` and its log.
+        why: String,
+        at: Millis,
+    },
 }
 
-/// The connection to the executors during one run.
-pub(super) struct Aiming<'a> {
-    pub(super) moments: Moments,
-    pub(super) course: &'a mut Course,
-    pub(super) files: &'a LocalFiles,
+impl Ending {
+    pub(super) fn kind(&self) -> RunEnd {
+        match self {
+            Self::Succeeded(_) => RunEnd::Succeeded,
+            Self::Failed { .. } => RunEnd::Failed,
+            Self::Hung { .. } => RunEnd::Hung,
+        }
+    }
 }
 
 impl Session {
@@ -85,6 +85,7 @@ impl Session {
             recorder: recorder.clone(),
             mesonctl,
             own: own.clone(),
+            comparer: (own.compare.as_ref()).map(|it| Comparer::new(it, own.limit, &folder)),
             folder,
         })
     }
@@ -97,12 +98,7 @@ impl Session {
     }
 
     pub(super) async fn submit(&self, subject: &Subject) -> Result<String> {
-        let run = self
-            .mesonctl
-            .run(&subject.arguments, "")
-            .await?
-            .trim()
-            .to_owned();
+        let run = run_id(&self.mesonctl.run(&subject.arguments, "").await?)?;
         self.recorder.note(What::OwnRun { run: run.clone() });
         Ok(run)
     }
@@ -111,34 +107,18 @@ impl Session {
         self.asker().ask(&format!("/v1/runs/{run}")).await
     }
 
-    pub(super) async fn status(&self, run: &str) -> Result<String> {
-        let status = self.mesonctl.run(&["status", run], "").await?;
-        // This cluster ends with the test, so its runs cannot be continued.
-        let parts = status
-            .split("\n\n")
-            .filter(|it| !it.starts_with("to continue"));
-        Ok(Vec::from_iter(parts).join("\n\n"))
-    }
-
-    /// Waits for the end of a run, and injects its faults. Cancels it when `limit` completes.
+    /// Waits for the end of a run. Cancels it when `limit` completes, which can also report an error.
     pub(super) async fn follow(
         &self,
         run: &str,
-        aiming: Option<Aiming<'_>>,
-        limit: impl Future<Output = ()>,
+        limit: impl Future<Output = Result<()>>,
     ) -> Result<Ending> {
-        let faults = async {
-            match aiming {
-                Some(aiming) => self.inject(run, aiming).await,
-                None => std::future::pending().await,
-            }
-        };
         let ended = tokio::select! {
             view = self.ended(run) => Some(view),
-            () = limit => None,
-            failed = faults => return failed,
+            result = limit => result.map(|()| None)?,
         };
         let Some(view) = ended else {
+            let at = self.recorder.now();
             let why = self.mesonctl.run(&["explain", run], "").await?;
             self.mesonctl.run(&["cancel", "--force", run], "").await?;
             let _ = timeout(self.own.limit, self.ended(run)).await;
@@ -153,7 +133,10 @@ impl Session {
             }
             lines.push(why.trim_end());
             lines.reverse();
-            return Ok(Ending::Hung(lines.join("\n")));
+            return Ok(Ending::Hung {
+                why: lines.join("\n"),
+                at,
+            });
         };
         repeat(Instant::now() + READABLE_WITHIN, async || {
             self.ending(&view).await
@@ -196,106 +179,20 @@ impl Session {
         })
     }
 
-    /// Answers the moments of all attempts. Returns only after an error.
-    async fn inject(
-        &self,
-        run: &str,
-        Aiming {
-            mut moments,
-            course,
-            files,
-        }: Aiming<'_>,
-    ) -> Result<Ending> {
-        let (mut prefixes, mut watched) = (
-            BTreeMap::from([(run.parse()?, String::new())]),
-            BTreeMap::new(),
-        );
-        loop {
-            let wait = course
-                .next_timer()
-                .map(|at| at.saturating_sub(self.recorder.now()));
-            let next = timeout(
-                wait.map_or(Duration::MAX, Duration::from_millis),
-                moments.next(),
-            )
-            .await;
-            let now = self.recorder.now();
-            let Ok(next) = next else {
-                self.shoot(&mut moments, course.fire(now)).await;
-                continue;
-            };
-            let (number, moment) = next?;
-            if let Some(start @ Moment::Start { task, folder, .. }) = &moment {
-                let place = self.place(task, &mut prefixes).await?;
-                if !place.installs_packages() {
-                    files.begin(number, place.to_string(), folder.into(), now);
-                    watched.insert(number, Path::new(folder).join(CHECKPOINT_FOLDER));
-                }
-                course.start(number, place, start, now);
-            } else {
-                if matches!(moment, Some(Moment::End) | None)
-                    && let Some(checkpoint) = watched.remove(&number)
-                {
-                    if checkpoint
-                        .read_dir()
-                        .is_ok_and(|mut it| it.next().is_some())
-                    {
-                        course.find_state(number);
-                    }
-                    files.end(number, now);
-                }
-                self.shoot(&mut moments, course.pass(number, moment.as_ref(), now))
-                    .await;
-            }
-            moments.order(number, Order::Continue).await;
-        }
-    }
-
-    async fn shoot(&self, moments: &mut Moments, shot: Option<Shot>) {
-        if let Some(Shot {
-            attempt,
-            order,
-            text,
-        }) = shot
-        {
-            self.recorder.note(What::Aimed { text });
-            moments.order(attempt, order).await;
-        }
-    }
-
-    /// `prefixes` has the beginning of the step names of each run: that of a called workflow is its name.
-    async fn place(&self, task: &TaskId, prefixes: &mut BTreeMap<RunId, String>) -> Result<Place> {
-        if !prefixes.contains_key(&task.run) {
-            let workflow = self.detail(task.run.as_str()).await?.run.workflow;
-            prefixes.insert(task.run.clone(), format!("{workflow}/"));
-        }
-        Ok(Place {
-            step: format!("{}{}", prefixes[&task.run], task.step),
-            iteration: task.path.to_string(),
-        })
-    }
-
     /// Runs the user's check. Returns how it has failed.
     pub(super) async fn check(&self, run: &str) -> Result<Option<String>> {
         let Some(check) = &self.own.check else {
             return Ok(None);
         };
         let log = self.folder.join(format!("check-{run}.log"));
-        let (output, mut shell) = (File::create(&log)?, self.mesonctl.command("sh"));
-        shell.args(["-c", check]).env("MESON_RUN", run);
-        shell
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output);
-        let (mut child, _group) = ProcessGroup::spawn(&mut shell)?;
-        let problem = match timeout(self.own.limit, child.wait()).await {
-            Ok(Ok(status)) if status.success() => return Ok(None),
-            Ok(status) => format!("fails with {}", status?),
-            Err(_) => format!("does not end within {} s", self.own.limit.as_secs()),
+        let mut command = self.mesonctl.command("sh");
+        command.args(["-c", check]).env("MESON_RUN", run);
+        let (exit, lines) = shell::run(&mut command, &log, self.own.limit).await?;
+        let problem = match exit {
+            Exit::Status(status) if status.success() => return Ok(None),
+            Exit::Status(status) => format!("fails with {status}"),
+            Exit::Hung => format!("does not end within {} s", self.own.limit.as_secs()),
         };
-        Ok(Some(format!(
-            "the check `{check}` {problem}{}",
-            ProcessGroup::last_lines(&log, LINES_SHOWN)?
-        )))
+        Ok(Some(format!("the check `{check}` {problem}{lines}")))
     }
 }

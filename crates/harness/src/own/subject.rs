@@ -47,7 +47,7 @@ impl Mesonctl {
             stdin.write_all(input.as_bytes()).await?;
         }
         let output = child.wait_with_output().await?;
-        // `status` of a failed run may have another exit code.
+        // `check` prints its report also with another exit code.
         ensure!(
             output.status.success() || !output.stdout.is_empty(),
             "{}",
@@ -97,7 +97,9 @@ impl Subject {
                 "cannot use {path}: the harness has a workflow named {name}; use another name"
             );
             // With `--force`, cached steps run each time.
-            let mut arguments = vec!["run".to_owned(), path, "--force".to_owned()];
+            let mut arguments = ["run", &path, "--force", "--json"]
+                .map(str::to_owned)
+                .to_vec();
             for param in &definition.params {
                 let is_for = |it: &&String| it.split('=').next() == Some(&param.name);
                 let given = own.params.iter().filter(is_for);
@@ -116,9 +118,17 @@ impl Subject {
             unused.first().map_or("", |it| it.as_str())
         );
         if !own.command.is_empty() {
-            let mut arguments = ["run", "--detach", "--force", "--name=command"]
-                .map(str::to_owned)
-                .to_vec();
+            // In place, each run would find the files of the one before.
+            let mut arguments = [
+                "run",
+                "--detach",
+                "--force",
+                "--json",
+                "--copy",
+                "--name=command",
+            ]
+            .map(str::to_owned)
+            .to_vec();
             arguments.extend(own.command_options.iter().cloned());
             arguments.extend(
                 own.secrets
@@ -136,8 +146,17 @@ impl Subject {
         Ok(subjects)
     }
 
+    /// Returns whether the test must see the files that its steps open. Such steps cannot gain privileges, as with `sudo`.
+    pub(crate) fn needs_file_watch(&self, own: &OwnWorkflows) -> bool {
+        let mut steps = self.definition.iter().flat_map(Definition::steps);
+        own.is_strict
+            || own.resumes
+            || self.has_several_steps()
+            || steps.any(|(_, it)| it.options.resumes)
+    }
+
     /// Returns whether a run can have more than one step or iteration.
-    pub(crate) fn has_several_steps(&self) -> bool {
+    fn has_several_steps(&self) -> bool {
         self.definition.as_ref().is_some_and(|it| {
             let has_loop = it.nodes.iter().any(|node| node.kind.is_loop());
             let own = Vec::from_iter(it.steps().filter(|(_, it)| is_of_user(it)));

@@ -22,6 +22,7 @@ pub fn junit(outcomes: &[Outcome], skipped: &[String]) -> String {
     let (verdicts, mut suites) = (merged(outcomes), Vec::new());
     let parts = verdicts.layout.iter().map(|it| {
         let verdict = match (&it.loss.remedy, it.confirmed) {
+            (Some(_), _) if it.is_accepted => Verdict::Skipped("accepted".to_owned()),
             (Some(remedy), _) => Verdict::Failed(format!("{}; {remedy}", it.loss.summary())),
             (None, Some(true)) => Verdict::Passed,
             (None, _) => Verdict::Skipped(format!(
@@ -73,18 +74,24 @@ fn of_workflow(workflow: &WorkflowVerdict) -> Cases {
         let is_blamed = workflow.mistakes.iter().any(|it| it.run == trial.run);
         for hit in &trial.hits {
             let verdict = match hit.result {
+                Likeness::Differs if workflow.mistakes.is_empty() => {
+                    Verdict::Skipped("accepted".to_owned())
+                }
                 Likeness::Differs => Verdict::Failed("its result differs".to_owned()),
                 _ if is_blamed => Verdict::Skipped("its run has shown a mistake".to_owned()),
-                Likeness::Same | Likeness::PartlySame => Verdict::Passed,
-                Likeness::NotComparable | Likeness::Nothing => {
-                    Verdict::Skipped("too few results are comparable".to_owned())
+                Likeness::Same => Verdict::Passed,
+                Likeness::PartlySame | Likeness::NotComparable | Likeness::Nothing => {
+                    Verdict::Skipped("not all results were compared".to_owned())
                 }
             };
             cases.push((format!("step {} after {}", hit.step, hit.fault), verdict));
         }
     }
+    let doubts = Vec::from_iter(workflow.doubts.0.iter().map(|it| it.text.clone()));
+    let accepted = Vec::from_iter(workflow.accepted.iter().map(|it| it.text.clone()));
     for (reason, lines) in [
-        ("unclear", &workflow.doubts),
+        ("unclear", &doubts),
+        ("accepted", &accepted),
         ("not comparable", &workflow.not_comparable),
         ("not tested", &workflow.not_tested),
     ] {
@@ -104,6 +111,7 @@ fn of_promises(outcome: &Outcome) -> Cases {
         {
             Mark::Kept => Verdict::Passed,
             Mark::Unseen => Verdict::Skipped("not tested".to_owned()),
+            Mark::Unclear => Verdict::Skipped("unclear: this machine was too slow".to_owned()),
             Mark::Broken => {
                 let broken = outcome.violations.iter().filter(|it| it.promise == promise);
                 Verdict::Failed(

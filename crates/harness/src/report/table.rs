@@ -42,7 +42,7 @@ fn times(outcomes: &[Outcome]) -> String {
         "rounds",
         "faults",
         "runs",
-        "acknowledged",
+        "of these, submitted",
         "steps run",
         "recovered, ms p50 / max",
         "violations",
@@ -59,7 +59,7 @@ fn times(outcomes: &[Outcome]) -> String {
             history.acknowledged().len().to_string(),
             history.executions().to_string(),
             two(&recovered),
-            outcome.violations.len().to_string(),
+            outcome.broken().count().to_string(),
         ]);
     }
     let mut text = format!("{summary}\n");
@@ -151,14 +151,15 @@ fn promises(outcomes: &[Outcome]) -> String {
             .flat_map(|outcome| promise.untested(&outcome.history))
             .collect();
         let mark = match promise.mark(outcomes.iter().map(|it| (&it.history, &it.violations[..]))) {
-            Mark::Kept => "kept  ",
+            Mark::Kept => "kept",
             // A quick test has no load for most promises.
             Mark::Unseen if is_quick(outcomes) => continue,
             Mark::Unseen => "UNSEEN",
+            Mark::Unclear => "UNCLEAR",
             Mark::Broken => "BROKEN",
         };
         text.push_str(&format!(
-            "{mark}  {} ({evidence} {})\n",
+            "{mark:7} {} ({evidence} {})\n",
             promise.text(),
             promise.unit()
         ));

@@ -100,7 +100,10 @@ fn write_facts(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
         ("rounds", outcome.rounds.to_string()),
         ("faults", history.faults().count().to_string()),
         ("runs", history.end.runs.len().to_string()),
-        ("acknowledged", history.acknowledged().len().to_string()),
+        (
+            "of these, submitted",
+            history.acknowledged().len().to_string(),
+        ),
     ];
     for (name, values, share) in [
         ("kill → next event, p50", &still.next_event, 0.5),
@@ -118,7 +121,7 @@ fn write_facts(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
             "<div class=\"fact\"><b>{value}</b><span>{name}</span></div>"
         )?;
     }
-    let bad = if outcome.violations.is_empty() {
+    let bad = if outcome.broken().next().is_none() {
         ""
     } else {
         " bad"
@@ -126,7 +129,7 @@ fn write_facts(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
     write!(
         page,
         "<div class=\"fact{bad}\"><b>{}</b><span>violations</span></div></div>",
-        outcome.violations.len()
+        outcome.broken().count()
     )
 }
 
@@ -245,7 +248,7 @@ fn write_marks(
         let (class, text) = match &entry.what {
             What::Fault { text, .. } | What::Aimed { text } => ("fault", text.as_str()),
             What::Healed { text } => ("healed", text.as_str()),
-            What::NotRecovered { .. } => ("fault", "not recovered"),
+            What::NotRecovered { .. } | What::BadlyRecovered { .. } => ("fault", "not recovered"),
             _ => continue,
         };
         let x = scale.x(entry.at);
@@ -272,6 +275,7 @@ fn write_promises(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
             match promise.mark(std::iter::once((&outcome.history, &outcome.violations[..]))) {
                 Mark::Unseen if outcome.history.scenario == QUICK => continue,
                 Mark::Unseen => ("", "unseen"),
+                Mark::Unclear => ("", "unclear"),
                 Mark::Kept => ("kept", "kept"),
                 Mark::Broken => ("no", "broken"),
             };
@@ -307,6 +311,7 @@ fn write_log(page: &mut String, history: &History) -> std::fmt::Result {
             | What::Healed { text }
             | What::Aimed { text }
             | What::Measured { text }
+            | What::BadlyRecovered { text }
             | What::NotRecovered { text } => text.clone(),
             What::Recovered { after_ms } => format!("recovered after {after_ms} ms"),
             What::WentOn { after_ms } => {

@@ -5,7 +5,9 @@ use std::fmt::{Result, Write};
 use meson_protocol::curves::Point;
 
 use super::markup::escape;
-use super::verdicts::{LAYOUT_HEAD, STEP_HEAD, layout_rows, runs_of, step_rows};
+use super::verdicts::{
+    LAYOUT_HEAD, MISTAKE, Note, STEP_HEAD, layout_notes, layout_rows, notes, runs_of, step_rows,
+};
 use crate::history::verdicts::{Plot, Verdicts};
 
 const WIDTH: f64 = 420.0;
@@ -17,13 +19,7 @@ const MARGIN: f64 = 18.0;
 pub(super) fn write(page: &mut String, verdicts: &Verdicts) -> Result {
     if !verdicts.layout.is_empty() {
         page.push_str("<h2>Your layout</h2>");
-        for weakness in verdicts.weaknesses() {
-            write!(
-                page,
-                "<p class=\"mistake\"><b>Mistake:</b> {}</p>",
-                escape(&weakness)
-            )?;
-        }
+        write_notes(page, &layout_notes(verdicts))?;
         write_table(page, LAYOUT_HEAD, layout_rows(&verdicts.layout))?;
     }
     for workflow in &verdicts.workflows {
@@ -33,13 +29,9 @@ pub(super) fn write(page: &mut String, verdicts: &Verdicts) -> Result {
             escape(&workflow.name),
             runs_of(workflow)
         )?;
-        for mistake in &workflow.mistakes {
-            let (text, remedy) = (escape(&mistake.text), escape(&mistake.remedy));
-            write!(
-                page,
-                "<p class=\"mistake\"><b>Mistake:</b> {text}<span>{remedy}</span></p>"
-            )?;
-        }
+        let notes = notes(workflow);
+        let (findings, facts) = notes.split_at(workflow.mistakes.len() + workflow.doubts.0.len());
+        write_notes(page, findings)?;
         page.push_str("<div class=\"beside\">");
         write_table(page, STEP_HEAD, step_rows(workflow))?;
         workflow
@@ -47,19 +39,35 @@ pub(super) fn write(page: &mut String, verdicts: &Verdicts) -> Result {
             .iter()
             .try_for_each(|it| write_plot(page, it))?;
         page.push_str("</div>");
-        for (label, lines) in [
-            ("Unclear", &workflow.doubts),
-            ("Not comparable", &workflow.not_comparable),
-            ("Not tested", &workflow.not_tested),
-        ] {
-            for line in lines {
-                write!(
-                    page,
-                    "<p class=\"doubt\"><b>{label}:</b> {}</p>",
-                    escape(line)
-                )?;
-            }
+        write_notes(page, facts)?;
+    }
+    Ok(())
+}
+
+fn write_notes(page: &mut String, notes: &[Note]) -> Result {
+    for Note {
+        label,
+        text,
+        advice,
+    } in notes
+    {
+        let class = if *label == MISTAKE {
+            "mistake"
+        } else {
+            "doubt"
+        };
+        let (first, rest) = label.split_at(1);
+        write!(
+            page,
+            "<p class=\"{class}\"><b>{}{}:</b> {}",
+            first.to_uppercase(),
+            rest.to_lowercase(),
+            escape(text)
+        )?;
+        if !advice.is_empty() {
+            write!(page, "<span>{}</span>", escape(advice))?;
         }
+        page.push_str("</p>");
     }
     Ok(())
 }

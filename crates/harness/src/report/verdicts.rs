@@ -3,7 +3,10 @@
 use comfy_table::{ContentArrangement, Table, presets::NOTHING};
 use meson_protocol::survival;
 
-use crate::history::verdicts::{PartVerdict, Reaction, Verdicts, WorkflowVerdict};
+use crate::history::verdicts::{
+    Coverage, PartVerdict, Reaction, RunEnd, Verdicts, WorkflowVerdict, short_name,
+};
+use crate::repetition::quoted_if_needed;
 use crate::scenarios::Outcome;
 
 pub(super) const LAYOUT_HEAD: [&str; 3] = ["without", "what stops", "test"];
@@ -12,14 +15,18 @@ const WIDTH: u16 = 120;
 
 /// Returns one sentence about the whole test.
 pub(crate) fn headline(outcomes: &[Outcome]) -> String {
-    let broken: usize = outcomes.iter().map(|it| it.violations.len()).sum();
+    let broken: usize = outcomes.iter().map(|it| it.broken().count()).sum();
+    let is_late = outcomes.iter().any(|it| it.late().next().is_some());
     let mistakes = merged(outcomes).mistakes();
     let has_verdicts = outcomes
         .iter()
         .any(|it| !it.verdicts.layout.is_empty() || !it.verdicts.workflows.is_empty());
     let of_user = match mistakes {
-        0 if outcomes.iter().any(Outcome::is_unclear) => {
+        0 if outcomes.iter().any(|it| it.is_unclear(true)) => {
             "The test found no mistake, but its verdict is unclear. ".to_owned()
+        }
+        0 if merged(outcomes).has_accepted() => {
+            "The test found only what you have accepted. ".to_owned()
         }
         0 if has_verdicts => "The test found no mistake of yours. ".to_owned(),
         0 => String::new(),
@@ -27,6 +34,7 @@ pub(crate) fn headline(outcomes: &[Outcome]) -> String {
         _ => format!("The test found {mistakes} mistakes of yours. "),
     };
     match broken {
+        0 if is_late => format!("{of_user}Meson missed deadlines, but this machine was too slow."),
         0 => format!("{of_user}Meson broke no promise."),
         1 => format!("{of_user}Meson broke a promise."),
         _ => format!("{of_user}Meson broke its promises {broken} times."),
@@ -51,7 +59,10 @@ pub(crate) fn merged(outcomes: &[Outcome]) -> Verdicts {
         }
         for workflow in workflows {
             match all.workflows.iter_mut().find(|it| it.name == workflow.name) {
-                Some(known) => workflow.mistakes.into_iter().for_each(|it| known.blame(it)),
+                Some(known) => {
+                    workflow.mistakes.into_iter().for_each(|it| known.blame(it));
+                    workflow.doubts.0.into_iter().for_each(|it| known.doubt(it));
+                }
                 None => all.workflows.push(workflow),
             }
         }
@@ -80,7 +91,8 @@ pub(super) fn layout_rows(parts: &[PartVerdict]) -> Vec<([String; 3], bool)> {
         };
         (
             [name, own[0].loss.summary(), test],
-            own[0].loss.remedy.is_some(),
+            own.iter()
+                .any(|it| it.loss.remedy.is_some() && !it.is_accepted),
         )
     };
     survival::rows(&losses).map(row).collect()
@@ -107,7 +119,13 @@ pub(super) fn step_rows(workflow: &WorkflowVerdict) -> Vec<([String; 5], bool)> 
             .mistakes
             .iter()
             .any(|it| it.run == trial.run && Some(it.step.as_str()) == step);
-        let [reaction, result] = [hit.reaction.name(), hit.result.name()].map(str::to_owned);
+        let result = match (trial.end, trial.has_passed_check) {
+            (RunEnd::Hung, _) => "RUN HANGS",
+            (RunEnd::Failed, _) => "RUN FAILS",
+            (_, Some(false)) => "CHECK FAILS",
+            _ => hit.result.name(),
+        };
+        let [reaction, result] = [hit.reaction.name(), result].map(str::to_owned);
         rows.push((
             [hit.step.clone(), hit.fault.clone(), reaction, lost, result],
             is_blamed,
@@ -118,7 +136,98 @@ pub(super) fn step_rows(workflow: &WorkflowVerdict) -> Vec<([String; 5], bool)> 
 
 pub(super) fn runs_of(workflow: &WorkflowVerdict) -> String {
     let (without, with) = (workflow.rehearsals.len(), workflow.trials.len());
-    format!("{without} runs without a fault, {with} with aimed faults")
+    let count = |end| workflow.trials.iter().filter(|it| it.end == end).count();
+    let ends = match (count(RunEnd::Failed), count(RunEnd::Hung)) {
+        (0, 0) => String::new(),
+        (failed, hung) => format!(", of which {failed} failed and {hung} hung"),
+    };
+    format!("{without} runs without a fault, {with} with aimed faults{ends}")
+}
+
+/// A paragraph of the report.
+pub(super) struct Note {
+    pub(super) label: &'static str,
+    pub(super) text: String,
+    /// Empty: there is nothing to do.
+    pub(super) advice: String,
+}
+
+pub(super) const MISTAKE: &str = "MISTAKE";
+
+fn accepting(names: &[String]) -> String {
+    let options = names
+        .iter()
+        .map(|it| format!(" --accept {}", quoted_if_needed(it)));
+    format!("if this is intended, add{}", String::from_iter(options))
+}
+
+pub(super) fn layout_notes(verdicts: &Verdicts) -> Vec<Note> {
+    let note = |(names, text): (Vec<String>, String)| Note {
+        label: MISTAKE,
+        text,
+        advice: accepting(&names),
+    };
+    let accepted = verdicts
+        .layout
+        .iter()
+        .filter(|it| it.is_accepted)
+        .map(|it| Note {
+            label: "accepted",
+            text: format!("without {}: {}", it.loss.part(), it.loss.summary()),
+            advice: String::new(),
+        });
+    verdicts
+        .weaknesses()
+        .into_iter()
+        .map(note)
+        .chain(accepted)
+        .collect()
+}
+
+/// Returns what the test has found out about a workflow, the most important first.
+pub(super) fn notes(workflow: &WorkflowVerdict) -> Vec<Note> {
+    let mistakes = workflow.mistakes.iter().map(|it| Note {
+        label: MISTAKE,
+        text: format!("{}: {}", short_name(&workflow.name), it.text),
+        advice: format!("{}\n{}", it.remedy, accepting(&[it.name()])),
+    });
+    let doubts = workflow.doubts.0.iter().map(|it| Note {
+        label: "UNCLEAR",
+        text: it.text.clone(),
+        advice: accepting(std::slice::from_ref(&it.name)),
+    });
+    let first_line = |text: &str| text.lines().next().unwrap_or_default().to_owned();
+    let facts = [
+        (
+            "coverage",
+            Vec::from_iter(workflow.coverage.iter().map(coverage)),
+        ),
+        (
+            "accepted",
+            Vec::from_iter(workflow.accepted.iter().map(|it| first_line(&it.text))),
+        ),
+        ("not comparable", workflow.not_comparable.clone()),
+        ("not tested", workflow.not_tested.clone()),
+    ];
+    let facts = facts.into_iter().flat_map(|(label, lines)| {
+        lines.into_iter().map(move |text| Note {
+            label,
+            text,
+            advice: String::new(),
+        })
+    });
+    mistakes.chain(doubts).chain(facts).collect()
+}
+
+fn coverage(it: &Coverage) -> String {
+    format!(
+        "step {} was killed after {} of {} checkpoints; done twice: {:.1} s of work, {} saves",
+        it.step,
+        it.killed_after,
+        it.checkpoints,
+        it.repeated_ms as f64 / 1e3,
+        it.repeated_saves
+    )
 }
 
 /// Returns the verdicts for a terminal.
@@ -129,12 +238,7 @@ pub(super) fn text(verdicts: &Verdicts) -> String {
             "Your layout\n{}\n",
             columns(LAYOUT_HEAD, layout_rows(&verdicts.layout))
         ));
-        text.extend(
-            verdicts
-                .weaknesses()
-                .iter()
-                .map(|it| labeled("MISTAKE", it)),
-        );
+        text.extend(layout_notes(verdicts).iter().map(labeled));
         text.push('\n');
     }
     for workflow in &verdicts.workflows {
@@ -143,34 +247,22 @@ pub(super) fn text(verdicts: &Verdicts) -> String {
         if !rows.is_empty() {
             text.push_str(&format!("{}\n", columns(STEP_HEAD, rows)));
         }
-        for mistake in &workflow.mistakes {
-            let remedy = &mistake.remedy;
-            text.push_str(&labeled(
-                "MISTAKE",
-                &format!("{}: {}\n{remedy}", workflow.name, mistake.text),
-            ));
-        }
-        text.extend(workflow.doubts.iter().map(|it| labeled("UNCLEAR", it)));
-        text.extend(
-            workflow
-                .not_comparable
-                .iter()
-                .map(|it| labeled("not comparable", it)),
-        );
-        text.extend(
-            workflow
-                .not_tested
-                .iter()
-                .map(|it| labeled("not tested", it)),
-        );
+        text.extend(notes(workflow).iter().map(labeled));
         text.push('\n');
     }
     // A step chooses its errors and outputs, and must not control the terminal.
     text.replace(|it: char| it.is_control() && it != '\n', " ")
 }
 
-fn labeled(label: &str, text: &str) -> String {
-    format!("{label}: {}\n", text.replace('\n', "\n    "))
+fn labeled(
+    Note {
+        label,
+        text,
+        advice,
+    }: &Note,
+) -> String {
+    let text = format!("{text}\n{advice}");
+    format!("{label}: {}\n", text.trim_end().replace('\n', "\n    "))
 }
 
 fn columns<const N: usize>(head: [&str; N], rows: Vec<([String; N], bool)>) -> String {

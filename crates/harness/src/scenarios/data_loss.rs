@@ -111,7 +111,7 @@ pub(super) async fn data_loss(stage: &mut Stage) -> Result<()> {
             }
             Err(error) => {
                 let text = format!("node {node} with {name}: {error:#}");
-                stage.recorder.note(What::NotRecovered { text });
+                stage.recorder.note(What::BadlyRecovered { text });
                 // The other checks need an answer from each node.
                 stage.cluster.kill_node(node).await?;
                 fs::rename(&data, data.with_extension("failed"))?;

@@ -40,11 +40,11 @@ pub(super) async fn disks_fill(stage: &mut Stage) -> Result<()> {
         )
     };
     let exits = stage.recorder.count(is_exit);
-    let mut problem = fill_and_delete(stage).await?;
+    let problem = fill_and_delete(stage).await?;
     if stage.recorder.count(is_exit) > exits {
-        problem = Some("a coordinator has exited while the disks filled".to_owned());
-    }
-    if let Some(text) = problem {
+        let text = "a coordinator has exited while the disks filled".to_owned();
+        stage.recorder.note(What::BadlyRecovered { text });
+    } else if let Some(text) = problem {
         stage.recorder.note(What::NotRecovered { text });
     }
     stage.healed("no more large runs are submitted");

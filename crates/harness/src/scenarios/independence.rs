@@ -13,7 +13,7 @@ use super::stage::Stage;
 use crate::history::What;
 use crate::load::{Project, Terminal, Work};
 use crate::settings::Settings;
-use crate::waiting::repeat;
+use crate::waiting::{Overdue, repeat};
 
 /// The check of one fault.
 pub(super) struct Independence {
@@ -233,8 +233,13 @@ fn shards_of(settings: &Settings, region: &str) -> Vec<u16> {
 }
 
 fn note(stage: &Stage, operation: String, result: Result<()>) {
+    let is_late = result.as_ref().is_err_and(|it| it.is::<Overdue>());
     let error = result.err().map(|it| format!("{it:#}"));
-    stage.recorder.note(What::ProjectWork { operation, error });
+    stage.recorder.note(What::ProjectWork {
+        operation,
+        error,
+        is_late,
+    });
 }
 
 fn skip(stage: &Stage, reason: String) {

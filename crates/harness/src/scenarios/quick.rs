@@ -10,6 +10,7 @@ use meson_protocol::api::ShapePool;
 use super::run::{Outcome, QUICK, save};
 use crate::check::check;
 use crate::cluster::{Cluster, Http};
+use crate::history::slowness::HostWatch;
 use crate::history::verdicts::Verdicts;
 use crate::history::{History, Recorder};
 use crate::observe;
@@ -29,8 +30,9 @@ pub(crate) async fn run(
     let subjects = Subject::compile(own, program.clone()).await?;
     let mut settings = settings_for(subjects.iter().filter_map(|it| it.definition.as_ref()));
     settings.own = own.clone();
-    settings.watches_files = subjects.iter().any(Subject::has_several_steps);
+    settings.watches_files = subjects.iter().any(|it| it.needs_file_watch(own));
     let recorder = Recorder::create(&folder.join("history.jsonl"), true)?;
+    let _host = HostWatch::start(&recorder, folder)?;
     let cluster = Cluster::start(bin, folder, &settings, seed, None, &recorder).await?;
     let (http, directory, variables) = (Http::new()?, cluster.directory(), Vec::new());
     let session = Session::open(

@@ -7,6 +7,7 @@ use meson_protocol::api::StoreFreed;
 use tokio::time::Instant;
 
 use super::stage::Stage;
+use crate::cluster::run_id;
 use crate::history::{FaultKind, What};
 use crate::waiting::repeat;
 
@@ -37,9 +38,15 @@ pub(super) async fn restore(stage: &mut Stage) -> Result<()> {
     std::fs::write(path("star"), include_str!("restore.star"))?;
     let run = stage
         .cluster
-        .mesonctl(&["run", &path("star"), "--param", &format!("gates={gates}")])
+        .mesonctl(&[
+            "run",
+            &path("star"),
+            "--param",
+            &format!("gates={gates}"),
+            "--json",
+        ])
         .await?;
-    let run = run.trim();
+    let run = &run_id(&run)?;
     let print = async |stage: &Stage, line: &str| {
         std::fs::write(path("line"), line)?;
         repeat(Instant::now() + limit, async || {
@@ -91,7 +98,7 @@ pub(super) async fn restore(stage: &mut Stage) -> Result<()> {
         .into_iter()
         .filter_map(Result::err)
     {
-        stage.recorder.note(What::NotRecovered {
+        stage.recorder.note(What::BadlyRecovered {
             text: format!("after the restore, {error:#}"),
         });
     }

@@ -40,8 +40,9 @@ use crate::{
     cluster::{Cluster, Http},
     history::{
         Automation, End, History, Recorder, What,
+        slowness::HostWatch,
         training::{Report, Training},
-        verdicts::{PartVerdict, Verdicts, WorkflowVerdict},
+        verdicts::{Fails, PartVerdict, Verdicts, WorkflowVerdict},
     },
     load::{Automated, Load, LoadPlan, Submitter, Workload, schedule},
     observe::{self, Followers},
@@ -92,14 +93,25 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns whether this is a quick test that leaves a doubt about a workflow.
-    pub(crate) fn is_unclear(&self) -> bool {
-        self.history.scenario == QUICK
-            && self
-                .verdicts
-                .workflows
-                .iter()
-                .any(|it| !it.doubts.is_empty())
+    /// Returns the violations that the speed of the machine cannot explain.
+    pub(crate) fn broken(&self) -> impl Iterator<Item = &Violation> {
+        self.violations.iter().filter(|it| !it.is_unclear)
+    }
+
+    /// Returns the deadlines that were missed on a slow machine.
+    pub(crate) fn late(&self) -> impl Iterator<Item = &Violation> {
+        self.violations.iter().filter(|it| it.is_unclear)
+    }
+
+    /// Returns whether a doubt fails the test. With `is_strict`, each one does.
+    pub(crate) fn is_unclear(&self, is_strict: bool) -> bool {
+        let mut doubts = self.verdicts.workflows.iter().flat_map(|it| &it.doubts.0);
+        self.late().next().is_some()
+            || doubts.any(|it| match it.fails {
+                Fails::Always => true,
+                Fails::IfQuick => is_strict || self.history.scenario == QUICK,
+                Fails::IfStrict => is_strict,
+            })
     }
 }
 
@@ -115,6 +127,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     std::fs::create_dir_all(&plan.folder)
         .with_context(|| format!("make {}", plan.folder.display()))?;
     let recorder = Recorder::create(&plan.folder.join("history.jsonl"), plan.loud)?;
+    let _host = HostWatch::start(&recorder, &plan.folder)?;
     for text in plan.scenario.left_out(&settings) {
         recorder.note(What::LeftOut { text });
     }
@@ -122,8 +135,8 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     let subjects = Subject::compile(&settings.own, program.clone()).await?;
     // The Pods of Kubernetes do not pass on the moments of attempts.
     settings.own.gets_aimed_faults &= !subjects.is_empty() && settings.kubernetes.is_none();
-    settings.watches_files =
-        settings.own.gets_aimed_faults && subjects.iter().any(Subject::has_several_steps);
+    settings.watches_files = settings.own.gets_aimed_faults
+        && subjects.iter().any(|it| it.needs_file_watch(&settings.own));
     let mut workload = Workload::compile()?
         .of_regions(&settings.pool_regions())?
         .choose(&settings.load.workflows)?;
@@ -304,7 +317,11 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
                 _ => None,
             });
         let confirmed = results.min();
-        PartVerdict { loss, confirmed }
+        PartVerdict {
+            loss,
+            confirmed,
+            is_accepted: false,
+        }
     };
     // Otherwise the layout is not that of the user.
     let of_user = stage
@@ -419,8 +436,7 @@ async fn end(
         training.outputs.insert(run.clone(), outputs);
     }
     // A cluster that has not recovered is a finding already, which an error would hide.
-    let has_failed = |what: &What| matches!(what, What::NotRecovered { .. });
-    let members = match stage.recorder.count(has_failed) {
+    let members = match stage.recorder.count(What::is_failed_recovery) {
         0 => stage.others(&[]),
         _ => Vec::new(),
     };

@@ -132,8 +132,7 @@ impl Stage {
 
     /// Waits until every node is healthy and a new run succeeds. Returns whether that happened.
     pub(super) async fn recovers(&mut self) -> Result<bool> {
-        let has_failed = |what: &What| matches!(what, What::NotRecovered { .. });
-        if self.recorder.count(has_failed) > 0 {
+        if self.recorder.count(What::is_failed_recovery) > 0 {
             return Ok(false);
         }
         let began = Instant::now();

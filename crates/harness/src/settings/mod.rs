@@ -124,6 +124,14 @@ pub struct OwnWorkflows {
     pub check: Option<String>,
     /// The names of results that are not compared.
     pub ignored: Vec<String>,
+    /// A command for `sh` that compares two files.
+    pub compare: Option<String>,
+    /// A step is killed after at most this many of its checkpoints.
+    pub most_kills: u32,
+    /// Whether that command resumes by itself.
+    pub resumes: bool,
+    /// Whether each doubt fails the test.
+    pub is_strict: bool,
     /// Whether their steps get aimed faults, before the faults of the scenario.
     pub gets_aimed_faults: bool,
 }

@@ -19,6 +19,7 @@ pub use self::faults::Faults;
 use crate::availability::Prober;
 use crate::check::check;
 use crate::cluster::{Directory, Http};
+use crate::history::slowness::HostWatch;
 use crate::history::verdicts::Verdicts;
 use crate::history::{FaultKind, History, Member, Recorder, What};
 use crate::load::{Load, LoadPlan, Submitter, Workload};
@@ -67,6 +68,7 @@ impl Staging {
         let http = Http::with_access(self.token.as_deref(), self.ca.as_deref())?;
         let (directory, view) = self.find_nodes(&http).await?;
         let recorder = Recorder::create(&folder.join("history.jsonl"), true)?;
+        let _host = HostWatch::start(&recorder, folder)?;
         let workload = Workload::compile()?.choose(&WORKFLOWS.map(str::to_owned))?;
         let (seed, limit) = (
             recorder.now(),

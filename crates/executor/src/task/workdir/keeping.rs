@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meson_artifacts::Links;
@@ -240,7 +239,7 @@ impl Workdir {
         if attempt.files.is_untouched() {
             return;
         }
-        if !self.has_checkpoint.load(Ordering::Relaxed)
+        if !attempt.has_checkpoint()
             && fs::read_dir(attempt.layout.checkpoint()).is_ok_and(|mut it| it.next().is_some())
         {
             attempt.logs.stderr.note(

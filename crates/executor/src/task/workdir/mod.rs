@@ -15,7 +15,6 @@ mod written;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use meson_artifacts::Links;
@@ -63,8 +62,6 @@ pub(super) struct Workdir {
     pub(super) checkpoint: OnceLock<PathBuf>,
     /// The files and folders that are in the store.
     stored: Mutex<Vec<PathBuf>>,
-    /// Whether this attempt or an earlier one has committed a checkpoint.
-    pub(super) has_checkpoint: AtomicBool,
 }
 
 fn failure(error: io::Error) -> TaskFailure {
@@ -211,6 +208,11 @@ impl Workdir {
         self.in_place.get().map(|it| &it.path)
     }
 
+    /// Returns the folder in which the process runs.
+    pub(super) fn of_process(&self, layout: &Layout) -> PathBuf {
+        self.in_place().cloned().unwrap_or_else(|| layout.work())
+    }
+
     /// Returns whether no later run may reuse the result, whatever the step has read.
     pub(super) fn forbids_reuse(&self) -> bool {
         self.in_place.get().is_some_and(|it| !it.is_reusable)
@@ -246,7 +248,7 @@ impl Workdir {
 
     /// Returns the folders that may have event files of TensorBoard. The first one that has a file decides its name.
     pub(super) fn roots(&self, layout: &Layout) -> [PathBuf; 2] {
-        let work = self.in_place().cloned().unwrap_or_else(|| layout.work());
+        let work = self.of_process(layout);
         // A container could replace a folder in between by a link.
         let is_safe = |it: &&PathBuf| layout.links() != Links::Keep || it.iter().count() == 1;
         match self.checkpoint.get().filter(is_safe) {

@@ -12,7 +12,7 @@ pub(in crate::check) fn check(history: &History) -> Findings {
     let mut findings = Findings::of(Promise::Events);
     let automation = &history.end.automation;
     if let Some(problem) = &automation.problem {
-        findings.add("the work of the owners", problem);
+        findings.add_unfinished(history, "the work of the owners", problem);
     }
     if automation.is_unread() {
         return findings;
@@ -31,6 +31,8 @@ pub(in crate::check) fn check(history: &History) -> Findings {
     for run in &automation.runs {
         if !wanted.contains(&*run.id) {
             findings.add(&run.id, format!("must not exist; cause: {:?}", run.cause));
+        } else if run.state == "running" {
+            findings.add_unfinished(history, &run.id, "is running at the end");
         } else if run.state != "succeeded" {
             findings.add(&run.id, format!("is {} at the end", run.state));
         }

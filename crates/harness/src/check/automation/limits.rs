@@ -50,7 +50,7 @@ pub(in crate::check) fn check(history: &History) -> Findings {
     }
     for started in automation.started.iter().filter(|it| it.workflow == QUEUE) {
         if starts(automation, &started.run) == 0 {
-            findings.add(&started.run, "had no turn");
+            findings.add_unfinished(history, &started.run, "had no turn");
         }
     }
     findings

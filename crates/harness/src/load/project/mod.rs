@@ -12,7 +12,8 @@ use serde_json::Value;
 use tokio::process::Command;
 use tokio::time::{Instant, timeout_at};
 
-use crate::waiting::repeat;
+use crate::cluster::run_id;
+use crate::waiting::{Overdue, repeat};
 
 const FILES: [(&str, &str); 7] = [
     ("training.py", include_str!("training.py")),
@@ -163,7 +164,8 @@ impl Terminal<'_> {
                 "rows",
             ],
         };
-        Ok(self.prints(&arguments, "").await?.trim().to_owned())
+        let arguments = [&["--json"], &arguments[..]].concat();
+        run_id(&self.prints(&arguments, "").await?)
     }
 
     /// Waits until a run has succeeded, and checks the result in its log.
@@ -177,10 +179,8 @@ impl Terminal<'_> {
             let status: Value = serde_json::from_slice(&output.stdout)
                 .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
             if status["state"] == "running" {
-                bail!(
-                    "the run {run} does not end: {}",
-                    self.once(&["explain", run]).await?
-                );
+                let why = self.once(&["explain", run]).await?;
+                bail!(Overdue(format!("the run {run} does not end: {why}")));
             }
             Ok(status)
         };
@@ -252,7 +252,7 @@ impl Terminal<'_> {
             .kill_on_drop(true);
         let deadline = self.deadline.max(Instant::now() + GRACE);
         let output = timeout_at(deadline, Box::pin(command.output())).await;
-        Ok(output.context("the command did not end in time")??)
+        Ok(output.context(Overdue("the command did not end in time".to_owned()))??)
     }
 }
 
