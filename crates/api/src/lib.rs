@@ -14,7 +14,7 @@
 //!   [`inputs`], [`uploads`], [`content`] (stored files), [`tasks`] (progress, gangs), [`secrets`], [`owners`],
 //!   [`slots`] (limits of steps), [`stream`] (changes as they happen), [`pools`], [`cluster`] (nodes, health,
 //!   metrics), [`tokens`], [`sign_in`] (cookies), [`sign_on`] (OpenID Connect).
-//! * [`destination`]: the owner and the place of an upload.
+//! * [`destination`]: the owner and the place of an upload. [`local_space`]: the files of `mesond dev` beside its store.
 //! * [`headers`]: headers for browsers, compression. [`interface`]: files of the web interface.
 //! * [`openapi`]: describes all routes in the OpenAPI format.
 //! * [`access`]: tokens, permissions, private owners, audit log. [`requests`]: metrics of requests. [`extractors`]: errors of
@@ -38,6 +38,7 @@ mod headers;
 mod inputs;
 mod interface;
 mod limits;
+mod local_space;
 mod log_search;
 mod logs;
 mod openapi;
@@ -75,6 +76,6 @@ mod whose;
 mod workflows;
 
 pub use error::ApiError;
-pub use options::{AccessOptions, ApiOptions, WebFile};
+pub use options::{AccessOptions, ApiOptions, LocalFolders, WebFile};
 pub use server::Api;
 pub use starting::Starting;

@@ -19,6 +19,17 @@ pub struct ApiOptions {
     pub interface: &'static [WebFile],
     /// See [`meson_protocol::shell`]. `None`: steps do not run on the machine of the users.
     pub shells: Option<String>,
+    /// The folders of `mesond dev`. `None`: agents and the store are elsewhere.
+    pub local: Option<LocalFolders>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LocalFolders {
+    /// Contains the others, and the sandboxes of the executors.
+    pub all: PathBuf,
+    pub store: PathBuf,
+    /// Has the cache of each user.
+    pub caches: PathBuf,
 }
 
 /// A file of the web interface.

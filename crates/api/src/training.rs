@@ -6,7 +6,7 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, Path, Payload, Query};
 use futures::{StreamExt, TryStreamExt};
-use meson_artifacts::{Error, LogKey, Store};
+use meson_artifacts::{Error, LogKey, Saver, Store};
 use meson_core::run::SavedFolder;
 use meson_core::search::Score;
 use meson_core::units::Bytes;
@@ -88,13 +88,24 @@ pub(crate) async fn save(
     }
     let saved = state
         .engine
-        .save_training(task, folder, score, logged, reads)
+        .save_training(task.clone(), folder, score, logged, reads)
         .await?;
     // Otherwise the executor repeats its request.
     if let Some((number, digest, bytes)) = stored
         && (saved.checkpoints >= number || saved.is_paused || !saved.is_current)
     {
-        label_checkpoint(&place.files(&state, &owner).await?, &digest, bytes).await;
+        let is_committed = saved.is_current && saved.checkpoints >= number;
+        let saver = is_committed.then(|| Saver {
+            task: task.to_string(),
+            number,
+        });
+        label_checkpoint(
+            &place.files(&state, &owner).await?,
+            &digest,
+            bytes,
+            saver.as_ref(),
+        )
+        .await;
     }
     Ok(HttpResponse::Ok().json(saved))
 }

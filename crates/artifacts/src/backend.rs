@@ -1,13 +1,14 @@
 //! The connection to an object store. Only this file, `clouds.rs`, `external.rs`, `proxy.rs`, `upload.rs` and `signing.rs`
 //! use the `object_store` crate.
 
+use std::collections::HashMap;
 use std::fs::DirBuilder;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path as FsPath, PathBuf};
-use std::sync::Arc;
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -16,11 +17,17 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use tokio::sync::{OnceCell, watch};
+use tokio::time::Instant;
 
 use crate::clouds::{Bucket, Signing};
 use crate::config::StoreConfig;
+use crate::digest::Digest;
 use crate::error::{Error, blocking};
 use crate::gate::{self, Gate, ID_OBJECT, StoreId};
+use crate::locks::DigestLocks;
+
+/// For this time, an object of a bucket is not written again with equal content.
+pub(crate) const YOUNG_FOR: Duration = Duration::from_secs(3);
 
 /// An entry of a listing.
 #[derive(Debug, Clone)]
@@ -41,6 +48,9 @@ pub(crate) struct Backend {
     prefix: Path,
     /// For error messages.
     pub(crate) url: String,
+    /// By the digest of their paths: the small objects that are being written, and the content and time of those that just were.
+    writing: DigestLocks,
+    young: Mutex<HashMap<Digest, (Digest, Instant)>>,
 }
 
 #[derive(Clone)]
@@ -136,6 +146,8 @@ impl Backend {
             authority: None,
             prefix,
             url: url.to_owned(),
+            writing: DigestLocks::default(),
+            young: Mutex::default(),
         };
         if let Some(folder) = config.url.strip_prefix("file://") {
             if let Some(name) = config.options.keys().next() {
@@ -187,6 +199,8 @@ impl Backend {
             authority: None,
             prefix: self.prefix.clone(),
             url: self.url.clone(),
+            writing: DigestLocks::default(),
+            young: Mutex::default(),
         }
     }
 
@@ -262,22 +276,57 @@ impl Backend {
             .map_err(self.failed("read", object))
     }
 
-    /// Returns the size of an object, or `None` if it does not exist.
-    pub(crate) async fn size(&self, object: &str) -> Result<Option<u64>, Error> {
+    /// Runs `write`, unless this process has just written the same content to this object of a bucket. Google allows one write a
+    /// second to an object, and the runs of one project have equal lists.
+    pub(crate) async fn unless_young(
+        &self,
+        object: &str,
+        content: Digest,
+        bytes: u64,
+        write: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        if self.folder().is_some() {
+            return write.await;
+        }
+        let key = Digest::of(object.as_bytes());
+        let _turn = self.writing.lock(key).await;
+        let young = || {
+            let mut young = self.young.lock().unwrap_or_else(PoisonError::into_inner);
+            young.retain(|_, (_, at)| at.elapsed() < YOUNG_FOR);
+            young
+        };
+        let is_young = young().get(&key).is_some_and(|it| it.0 == content);
+        if is_young && self.size(object).await? == Some(bytes) {
+            return Ok(());
+        }
+        // The store cannot give the object an earlier time.
+        let began = Instant::now();
+        write.await?;
+        young().insert(key, (content, began));
+        Ok(())
+    }
+
+    /// Returns `None` if the object does not exist.
+    pub(crate) async fn head(&self, object: &str) -> Result<Option<Object>, Error> {
         match self.store().await?.head(&self.path(object)).await {
-            Ok(meta) => Ok(Some(meta.size)),
+            Ok(meta) => Ok(Some(Object {
+                path: object.to_owned(),
+                bytes: meta.size,
+                modified: meta.last_modified.into(),
+            })),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed("read the size or age of", object)(error)),
         }
     }
 
+    /// Returns the size of an object, or `None` if it does not exist.
+    pub(crate) async fn size(&self, object: &str) -> Result<Option<u64>, Error> {
+        Ok(self.head(object).await?.map(|it| it.bytes))
+    }
+
     /// Returns when an object was last written, by the clock of the store, or `None` if it does not exist.
     pub(crate) async fn modified(&self, object: &str) -> Result<Option<SystemTime>, Error> {
-        match self.store().await?.head(&self.path(object)).await {
-            Ok(meta) => Ok(Some(meta.last_modified.into())),
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(self.failed("read the size or age of", object)(error)),
-        }
+        Ok(self.head(object).await?.map(|it| it.modified))
     }
 
     /// Deletes an object. Succeeds if it does not exist.

@@ -48,9 +48,11 @@ impl BlobRef {
 }
 
 /// An entry of [`BlobStore::list`](crate::BlobStore::list).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlobInfo {
     pub digest: Digest,
+    /// That of its object, below the prefix of the store.
+    pub path: String,
     pub bytes: u64,
     /// The time of the last upload, by the clock of the store.
     pub modified: SystemTime,

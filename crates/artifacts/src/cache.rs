@@ -234,6 +234,17 @@ impl Cache {
         .await
     }
 
+    /// Deletes the entries in the cache at `folder` that no task has used since this time. Blocks the thread.
+    pub fn remove_unused_since(folder: &Path, time: SystemTime) {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let is_complete = !entry.file_name().as_encoded_bytes().starts_with(b".");
+            let used = entry.metadata().and_then(|it| it.modified());
+            if is_complete && used.is_ok_and(|it| it <= time) {
+                remove_unused(&entry.path());
+            }
+        }
+    }
+
     fn entry(&self, wanted: &Wanted) -> PathBuf {
         self.folder
             .join(format!("{}.{}", &wanted.key.to_hex()[..32], wanted.bytes))

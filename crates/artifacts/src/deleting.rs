@@ -19,7 +19,6 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::digest::Digest;
 use crate::error::Error;
-use crate::regions::Store;
 use crate::store::BlobStore;
 
 const FOLDER: &str = "deleting";
@@ -30,12 +29,9 @@ const LEASE: Duration = Duration::from_secs(30);
 /// An upload fails after waiting this long, and its sender repeats the request.
 const WAIT_FOR: Duration = Duration::from_secs(20);
 
-/// Runs `work` while no new list can refer to one of these digests.
-///
-/// # Errors
-/// An error of a store. `work` may have begun.
-pub async fn while_announced<T>(
-    stores: &[Store],
+/// Runs `work` while no new list can refer to one of these digests. After an error, `work` may have begun.
+pub(crate) async fn while_announced<T>(
+    blobs: &BlobStore,
     digests: &BTreeSet<Digest>,
     work: impl Future<Output = T>,
 ) -> Result<T, Error> {
@@ -44,10 +40,8 @@ pub async fn while_announced<T>(
     // Returns the end of the new lease.
     let announce = |deadline: Instant| async move {
         let start = Instant::now();
-        for Store { blobs, .. } in stores {
-            let put = timeout_at(deadline, blobs.backend.put(object, content.clone())).await;
-            put.map_err(|_| blobs.busy(object, "the store responds too slowly"))??;
-        }
+        let put = timeout_at(deadline, blobs.backend.put(object, content.clone())).await;
+        put.map_err(|_| blobs.busy(object, "the store responds too slowly"))??;
         Ok::<_, Error>(start + LEASE)
     };
     let result = async {
@@ -76,9 +70,7 @@ pub async fn while_announced<T>(
     .await;
     // After an error, requests to delete may still be on their way.
     if result.is_ok() {
-        for store in stores {
-            let _ = timeout(LEASE, store.blobs.backend.delete(object)).await;
-        }
+        let _ = timeout(LEASE, blobs.backend.delete(object)).await;
     }
     result
 }

@@ -12,11 +12,12 @@
 //! * **Verified when read.** [`fetch()`] and [`Cache`] return content with the requested digest, or
 //!   [`Error::Mismatch`].
 //! * **An upload always writes** a small blob or a list, even if it exists. This repairs it. It also renews its
-//!   age, so that the retention cannot delete it before the upload is announced. Only pieces are skipped.
+//!   age, so that the retention cannot delete it before the upload is announced. Only pieces are skipped,
+//!   and in a bucket the objects that this process has just written.
 //!
 //! No type of the `object_store` crate is public.
 //!
-//! Imports point down this list: `bundle`; `project`; `regions`, `lost_logs`, `marker`, `reports`, `external`;
+//! Imports point down this list: `collecting`, `bundle`; `project`; `regions`, `lost_logs`, `marker`, `reports`, `external`;
 //! `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
 //! `store`, `cutting`, `seal`; `upload`, `download`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
 //! `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`, `gate`; `digest`.
@@ -28,6 +29,7 @@ mod blob;
 pub mod bundle;
 mod cache;
 mod clouds;
+mod collecting;
 mod config;
 mod cutting;
 mod deleting;
@@ -37,7 +39,6 @@ mod error;
 mod external;
 mod gate;
 mod hashing;
-mod inventory;
 mod linking;
 mod lists;
 mod locks;
@@ -62,14 +63,15 @@ pub use archive::Links;
 pub use areas::{Area, Located};
 pub use blob::{BlobInfo, BlobKind, BlobRef};
 pub use cache::{Cache, Cached, Wanted, create_private, fetch_input};
+pub use collecting::{
+    Catalog, Collector, Fact, Freed, Holder, Replaced, Saver, Spill, Usage, usage,
+};
 pub use config::StoreConfig;
-pub use deleting::while_announced;
 pub use digest::{Digest, ParseDigestError};
 pub use download::{BlobSource, fetch, unpack_download, verify_download};
 pub use error::Error;
 pub use external::{Access, External};
 pub use gate::{Gate, ID_OBJECT, Sight, StoreId};
-pub use inventory::StoredObject;
 pub use linking::Linkable;
 pub use locks::DigestLocks;
 pub use logs::{LogChunk, LogInfo, LogKey, LogStore, MAX_SEGMENT_BYTES};

@@ -8,8 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
+use futures::TryStreamExt;
 use tokio::time::Instant;
 
 use crate::deleting::CHECKS_VALID_FOR;
@@ -58,14 +57,22 @@ impl BlobStore {
         if is_whole {
             self.verify(digest, &list).await?;
         }
-        let is_new = self.backend.create(&object, encoded.clone()).await?;
-        if !is_new {
+        let mut is_new = false;
+        let (content, bytes) = (Digest::of(&encoded), encoded.len() as u64);
+        let write = async {
+            is_new = self.backend.create(&object, encoded.clone()).await?;
+            if is_new {
+                return Ok(());
+            }
             if !is_whole && self.backend.get(&object).await? != encoded {
                 self.verify(digest, &list).await?;
             }
             // Also renews its age.
-            self.backend.put(&object, encoded).await?;
-        }
+            self.backend.put(&object, encoded.clone()).await
+        };
+        self.backend
+            .unless_young(&object, content, bytes, Box::pin(write))
+            .await?;
         self.lists.set(&object, None);
         if start.elapsed() > CHECKS_VALID_FOR {
             let checked = self.check_pieces(digest, &list).await;
@@ -153,23 +160,5 @@ impl BlobStore {
             }
             read => read,
         }
-    }
-
-    /// Returns the pieces of each usable list in each area.
-    #[must_use]
-    pub fn listed_pieces(&self) -> BoxStream<'_, Result<Vec<Digest>, Error>> {
-        let read = move |object: crate::backend::Object| async move {
-            let list = self.read_usable_list(&object.path).await?;
-            Ok(list
-                .iter()
-                .flat_map(PieceList::all)
-                .map(|it| it.digest)
-                .collect())
-        };
-        self.backend
-            .list(LISTS, None)
-            .map_ok(read)
-            .try_buffer_unordered(PARALLEL / 4)
-            .boxed()
     }
 }

@@ -3,13 +3,12 @@
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 
-use crate::backend::Backend;
+use crate::backend::{Backend, Object};
 use crate::blob::{BlobInfo, BlobKind, BlobRef};
 use crate::config::StoreConfig;
 use crate::digest::Digest;
@@ -157,7 +156,11 @@ impl BlobStore {
     pub async fn put_bytes(&self, bytes: Bytes) -> Result<BlobRef, Error> {
         let digest = Digest::of(&bytes);
         let size = bytes.len() as u64;
-        self.backend.put(&self.object(&digest), bytes).await?;
+        let object = self.object(&digest);
+        let put = self.backend.put(&object, bytes);
+        self.backend
+            .unless_young(&object, digest, size, put)
+            .await?;
         Ok(BlobRef {
             digest,
             bytes: size,
@@ -245,50 +248,13 @@ impl BlobStore {
         self.backend.folder().is_none() && bytes <= MAX_BYTES
     }
 
-    /// Deletes a blob or its list in all areas, except where it was uploaded after `since`, by the clock of the store. Returns
-    /// whether a copy was deleted.
-    ///
-    /// # Errors
-    /// An error of the store.
-    pub async fn delete_unchanged(
-        &self,
-        digest: &Digest,
-        since: SystemTime,
-    ) -> Result<bool, Error> {
-        let mut deleted = false;
-        for (object, at) in self.copies_of(digest).await? {
-            // The time is read again, because the other copies may have taken long.
-            if at <= since
-                && self
-                    .backend
-                    .modified(&object)
-                    .await?
-                    .is_some_and(|at| at <= since)
-            {
-                self.backend.delete(&object).await?;
-                self.lists.set(&object, None);
-                deleted = true;
-            }
-        }
-        Ok(deleted)
-    }
-
-    /// Returns the objects of a blob and of its list in all areas, with the times of their uploads.
-    pub(crate) async fn copies_of(
-        &self,
-        digest: &Digest,
-    ) -> Result<Vec<(String, SystemTime)>, Error> {
+    /// Returns the objects of a blob and of its list in all areas.
+    pub(crate) async fn copies_of(&self, digest: &Digest) -> Result<Vec<Object>, Error> {
         let mut objects = Vec::new();
         for folder in [BLOBS, LISTS] {
             let copies = self.backend.list(&Self::areas_of(folder, digest), None);
-            objects.extend(
-                copies
-                    .map_ok(|it| (it.path, it.modified))
-                    .try_collect::<Vec<_>>()
-                    .await?,
-            );
-            let common = Self::common(folder, digest);
-            objects.extend(self.backend.modified(&common).await?.map(|at| (common, at)));
+            objects.extend(copies.try_collect::<Vec<_>>().await?);
+            objects.extend(self.backend.head(&Self::common(folder, digest)).await?);
         }
         Ok(objects)
     }
@@ -328,6 +294,7 @@ impl BlobStore {
                     .filter(|(digest, _)| digest.to_hex().starts_with(&prefix))
                     .map(|(digest, _)| BlobInfo {
                         digest,
+                        path: object.path.clone(),
                         bytes: object.bytes,
                         modified: object.modified,
                     });

@@ -299,6 +299,7 @@ impl Coordinator {
                 streams: config.http.streams,
                 interface,
                 shells: config.shells.clone(),
+                local: config.local.clone(),
             },
         )?;
         Ok(Self {

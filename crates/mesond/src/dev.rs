@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use futures::future::join_all;
-use meson_api::WebFile;
+use meson_api::{LocalFolders, WebFile};
 use meson_artifacts::StoreConfig;
 use meson_protocol::{gpus, shell};
 use minimesos::master::{MasterError, MasterHandle, MasterOptions};
@@ -74,6 +74,8 @@ const EXECUTOR_CPUS: f64 = 0.1;
 const EXECUTOR_MIB: u64 = 64;
 /// The folder with the environment variables of clients.
 const SHELLS: &str = "shells";
+const STORE: &str = "store";
+const CACHES: &str = "cache";
 /// The variables that executors or their libraries read. An agent passes on none of its own.
 const FOR_EXECUTORS: [&str; 15] = [
     gpus::VISIBLE,
@@ -176,7 +178,7 @@ fn prepare(data: &Path) -> anyhow::Result<PathBuf> {
         .mode(0o700)
         .create(data)
         .with_context(|| format!("cannot create the data folder {}", data.display()))?;
-    for part in ["store", "mesos/master", "mesos/agents"] {
+    for part in [STORE, "mesos/master", "mesos/agents"] {
         let folder = data.join(part);
         std::fs::create_dir_all(&folder)
             .with_context(|| format!("cannot create {}", folder.display()))?;
@@ -356,7 +358,7 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
         retention: Retention::default(),
         verification: Verification::default(),
         store: StoreSections {
-            default: StoreConfig::new(format!("file://{}", data.join("store").display())),
+            default: StoreConfig::new(format!("file://{}", data.join(STORE).display())),
             ..StoreSections::default()
         },
         pools: vec![pool],
@@ -376,6 +378,11 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
         for_jobs: None,
         only_own_user: !options.all_users,
         shells: Some(data.join(SHELLS).display().to_string()),
+        local: Some(LocalFolders {
+            all: data.to_owned(),
+            store: data.join(STORE),
+            caches: data.join(CACHES),
+        }),
     }
 }
 
@@ -402,7 +409,7 @@ fn pool(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Result
             uri: None,
             cpus: EXECUTOR_CPUS,
             mem: EXECUTOR_MIB,
-            cache: data.join("cache").display().to_string(),
+            cache: data.join(CACHES).display().to_string(),
             cache_size: None,
             // Without a value, the executor would take the limit of a container around `mesond dev` for
             // its own.

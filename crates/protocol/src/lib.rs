@@ -13,12 +13,13 @@
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
 //!   [`origin`]: rejects requests of foreign web pages.
 //! * [`backup`]: the folder of a backup. [`notification`]: messages to people and other programs.
-//! * [`machine_file`]: what a machine needs to become a coordinator.
+//! * [`machine_file`]: what a machine needs to become a coordinator. [`agent_files`]: the folders of executors.
 //! * [`survival`]: what stops without each part of a cluster. [`moments`]: aimed faults of `mesonctl chaos`.
 //!
 //! `task` uses `token` and `wire`, `api` and `secret` use `token`, `folder` uses `files`, and `stamps` uses `packages`.
 //! `worker` uses `task`, and `survival` uses `api`. There are no other imports between these modules.
 
+pub mod agent_files;
 pub mod api;
 pub mod backup;
 pub mod calls;

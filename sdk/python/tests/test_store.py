@@ -110,3 +110,21 @@ def test_one_step_can_have_the_whole_machine(own: Project) -> None:
     own.write({"large.star": f'a = {step}\nb = {step}\nworkflow(name = "large", flow = a | b)'})
     own.run("mesonctl", "run", "large.star")
     own.run("python", "-c", "import meson; meson.Run('last').wait(timeout=120)")
+
+
+def test_folders_of_deleted_runs_are_freed_and_models_stay(own: Project) -> None:
+    step = f'command(run = "head -c {8 * MIB} /dev/urandom > scratch; false", retries = 0)'
+    own.write({"left.star": f'a = {step}\nworkflow(name = "left", flow = a)'})
+    data, now = own.folder.parent / "data", ("free", "--yes", "--older-than", "0s")
+    runs = [own.run("mesonctl", "run", "left.star") for _ in range(2)]
+    for run in runs:
+        own.start("mesonctl", "status", "--watch", run)
+    model = next((data / "cache").iterdir()) / "models" / "weights"
+    model.parent.mkdir(exist_ok=True)
+    model.write_bytes(bytes(MIB))
+    usage = store(own)
+    assert (usage["local"]["attempt_bytes"] // (8 * MIB), usage["local"]["model_bytes"]) == (2, MIB)
+    own.run("mesonctl", "delete", runs[0], "--yes")
+    assert store(own, *now)["freed_bytes"] >= 8 * MIB
+    assert [runs[1] in str(it) for it in data.rglob("scratch")] == [True]
+    assert model.exists()

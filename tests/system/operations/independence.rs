@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use meson_harness::load::Project;
 use meson_harness::proxy::{Network, Shape};
-use meson_tests::{DEADLINE, needs};
+use meson_tests::{DEADLINE, amount, needs};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -23,6 +23,37 @@ const TRAINING: &str = "training.py --param rows=@rows";
 const ENLARGE: &str = r#"python3 -c "import os; print('WORDS =', repr(os.urandom(4_000_000).hex()))" > words.py
 sed -i 's/^    import chaos_package/&, words; assert len(words.WORDS) == 8_000_000/' training.py
 grep -q words.WORDS training.py"#;
+
+/// Saves four checkpoints, and fails. Its retry succeeds if it gets the last one.
+const SAVING: &str = r#"
+save = command(retries = 0, run = """
+if [ -e $MESON_CHECKPOINT/state ]; then seq 4 99999 | cmp - $MESON_CHECKPOINT/state; exit; fi
+for epoch in 1 2 3 4; do
+    seq $epoch 99999 > $MESON_CHECKPOINT/state; touch $MESON_SAVE
+    while [ -e $MESON_SAVE ]; do sleep 0.1; done
+done
+false""")
+workflow(name = "saving", region = "us", flow = save)
+"#;
+
+/// Checks that `us` frees replaced checkpoints in its store, and keeps the last one.
+fn frees_checkpoints(site: &Site) {
+    site.write("saving.star", SAVING);
+    let (url, other) = (&site.urls[&US], &site.urls[&(US + 1)]);
+    let mesonctl = format!("mesonctl --url {url}");
+    let run = site.run(&format!("{mesonctl} run saving.star 2> /dev/null"));
+    let status = format!("{mesonctl} status {}", run.trim());
+    site.until(&format!("{status} --watch; {status}"), "failed");
+    let deleted = "grep '^meson_blobs_deleted_total.* [1-9]'";
+    site.until(
+        &format!("curl -s {url}/metrics {other}/metrics | {deleted}"),
+        "",
+    );
+    site.run(&format!(
+        "{mesonctl} retry {}; {status} --watch",
+        run.trim()
+    ));
+}
 
 /// Starts all nodes with a proxy between them.
 fn start_with_proxy(site: &mut Site, runtime: &Runtime) -> Network {
@@ -160,6 +191,10 @@ fn region_works_alone_and_champions_survive() {
         assert_reusable_steps(&status, state);
         status["id"].as_str().unwrap().to_owned()
     });
+    // A replaced checkpoint stays for two minutes.
+    if amount(false, true) {
+        frees_checkpoints(&site);
+    }
     eu.freeze(false);
     asia.freeze(false);
     network.heal();

@@ -62,6 +62,7 @@ impl Server {
         let listener = Api::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let options = ApiOptions {
             shells: None,
+            local: None,
             engine: engine.clone(),
             stores: blobs.into(),
             access: AccessOptions {

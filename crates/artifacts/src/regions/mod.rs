@@ -14,10 +14,10 @@ mod redundancy;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -374,34 +374,6 @@ impl Stores {
             Ok(blob.map(|blob| Found { store, blob }))
         };
         self.search(start, find).await
-    }
-
-    /// Does the same as [`BlobStore::delete_unchanged`] in the stores `own`. If any store has a later upload, all copies stay,
-    /// because that upload may count one of them as its second copy.
-    ///
-    /// # Errors
-    /// An error of a store.
-    pub async fn delete_unchanged(
-        &self,
-        own: &[Store],
-        digest: &Digest,
-        since: SystemTime,
-    ) -> Result<bool, Error> {
-        if self.are_several() {
-            for copies in self
-                .ask_all(|it| async move { it.blobs.copies_of(digest).await })
-                .await
-            {
-                if copies?.iter().any(|(_, at)| *at > since) {
-                    return Ok(false);
-                }
-            }
-        }
-        let deletions = Vec::from_iter(
-            own.iter()
-                .map(|it| it.blobs.delete_unchanged(digest, since)),
-        );
-        Ok(try_join_all(deletions).await?.contains(&true))
     }
 }
 

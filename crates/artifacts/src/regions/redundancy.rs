@@ -72,7 +72,7 @@ impl Stores {
             match objects {
                 Ok(objects) => objects
                     .iter()
-                    .for_each(|it| add(&mut holders, store, &it.0)),
+                    .for_each(|it| add(&mut holders, store, &it.path)),
                 Err(error) => absent = Err(error),
             }
         }

@@ -30,10 +30,10 @@ async fn stored_bytes_can_be_read_and_deleted() {
     );
 
     let info = fixture.store.list("").try_next().await.unwrap().unwrap();
-    let deleted = fixture.store.delete_unchanged(&blob.digest, info.modified);
-    assert!(deleted.await.unwrap());
-    let deleted = fixture.store.delete_unchanged(&blob.digest, info.modified);
-    assert!(!deleted.await.unwrap());
+    let deleted = crate::common::delete_unchanged(&fixture.store, &blob.digest, info.modified);
+    assert!(deleted.await);
+    let deleted = crate::common::delete_unchanged(&fixture.store, &blob.digest, info.modified);
+    assert!(!deleted.await);
     assert_eq!(fixture.store.size(&blob.digest).await.unwrap(), None);
     let error = read(&fixture.store, &blob.digest).await.unwrap_err();
     assert!(matches!(error, Error::NotFound { .. }), "{error}");
@@ -69,21 +69,9 @@ async fn a_new_upload_protects_a_blob_from_deletion() {
         .unwrap();
     file.set_modified(old).unwrap();
     put().await;
-    assert!(
-        !fixture
-            .store
-            .delete_unchanged(&blob.digest, old)
-            .await
-            .unwrap()
-    );
+    assert!(!crate::common::delete_unchanged(&fixture.store, &blob.digest, old).await);
     let now = put().await.modified;
-    assert!(
-        fixture
-            .store
-            .delete_unchanged(&blob.digest, now)
-            .await
-            .unwrap()
-    );
+    assert!(crate::common::delete_unchanged(&fixture.store, &blob.digest, now).await);
     assert_eq!(fixture.store.size(&blob.digest).await.unwrap(), None);
 }
 

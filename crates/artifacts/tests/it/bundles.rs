@@ -176,8 +176,10 @@ async fn a_stored_project_lists_all_its_chunks() {
         it.store.put_bytes(chunk).await.unwrap();
     }
     it.store.put_project(&encoded, &index).await.unwrap();
-    let kept = it.store.listed_pieces().try_concat().await.unwrap();
-    assert!(missing.iter().all(|chunk| kept.contains(chunk)));
+    for chunk in &missing {
+        let later = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1 << 33);
+        assert!(!crate::common::delete_unchanged(&it.store, chunk, later).await);
+    }
     let blobs = bundle::chunks_of(&encoded);
     let found = it
         .store

@@ -4,10 +4,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use futures::TryStreamExt;
-use meson_artifacts::{BlobRef, BlobStore, Digest, Error, PendingUpload, StoreConfig};
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+use meson_artifacts::{
+    BlobRef, BlobStore, Catalog, Collector, Digest, Error, Fact, PendingUpload, StoreConfig, Stores,
+};
 use tempfile::TempDir;
 
 /// A store, and the folder of the test that contains it.
@@ -110,4 +115,47 @@ pub(crate) fn model_folder(root: &Path) {
     symlink("../model.bin", root.join("bin/model")).unwrap();
     symlink("bin/run.sh", root.join("run")).unwrap();
     symlink("no/such/file", root.join("dangling")).unwrap();
+}
+
+/// A catalog without references, in which one blob has been idle since this time.
+pub(crate) struct Idle(pub(crate) Digest, pub(crate) SystemTime);
+
+impl Catalog for Idle {
+    fn facts(&self) -> BoxStream<'_, Result<Vec<(Digest, Fact)>, Error>> {
+        futures::stream::iter([Ok(vec![(self.0, Fact::Idle(self.1))])]).boxed()
+    }
+
+    fn mark(&self, _: Vec<Digest>, _: Vec<Digest>) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+impl Idle {
+    /// Runs the collector of each store. Returns whether one has deleted anything.
+    pub(crate) async fn collect(&self, stores: &Stores) -> bool {
+        let mut has_deleted = false;
+        for store in stores.all() {
+            let collector = Collector {
+                store,
+                stores,
+                catalog: self,
+                scratch: &std::env::temp_dir(),
+            };
+            has_deleted |= collector
+                .free_idle(self.1, Duration::ZERO)
+                .await
+                .unwrap()
+                .objects
+                > 0;
+        }
+        has_deleted
+    }
+}
+
+pub(crate) async fn delete_unchanged(
+    store: &BlobStore,
+    digest: &Digest,
+    since: SystemTime,
+) -> bool {
+    Idle(*digest, since).collect(&store.clone().into()).await
 }

@@ -106,10 +106,7 @@ async fn new_upload_keeps_the_old_copy_in_another_store() {
     for (aged, left) in [("us", &["eu", "us"][..]), ("eu", &[])] {
         let file = std::fs::File::open(stores.of(aged).blobs.file_of(&digest).unwrap()).unwrap();
         file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
-        stores
-            .delete_unchanged(stores.all(), &digest, since)
-            .await
-            .unwrap();
+        crate::common::Idle(digest, since).collect(&stores).await;
         assert_eq!(regions_with(&stores, "", &digest), left);
     }
 }

@@ -61,9 +61,9 @@ async fn blobs_in_s3_are_restored() {
         .unwrap();
     assert_eq!(listed.len(), 1);
     let before = listed[0].modified - Duration::from_secs(3600);
-    assert!(!store.delete_unchanged(&blob.digest, before).await.unwrap());
+    assert!(!crate::common::delete_unchanged(&store, &blob.digest, before).await);
     let now = listed[0].modified + Duration::from_secs(3600);
-    assert!(store.delete_unchanged(&blob.digest, now).await.unwrap());
+    assert!(crate::common::delete_unchanged(&store, &blob.digest, now).await);
     let error = fetch(&store, &blob, &folder.path().join("gone"))
         .await
         .unwrap_err();

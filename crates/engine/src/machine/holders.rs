@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use meson_artifacts::Digest;
+use meson_artifacts::{Digest, Holder};
 use meson_consensus::View;
 use serde::{Deserialize, Serialize};
 
@@ -16,9 +16,6 @@ use crate::foundation::error::EngineError;
 pub(crate) const BACKUPS: &str = "backup/";
 /// Bytes of state in one page.
 const PAGE_BYTES: usize = 4 << 20;
-
-/// The kind and the name of a [`StoreHolder`](meson_protocol::api::StoreHolder).
-pub(crate) type Holder = (String, String);
 
 /// The references in a part of a shard's state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -87,7 +87,7 @@ pub use self::command::{
 pub(crate) use self::definitions::to_bytes;
 pub use self::definitions::{Definitions, digest_of};
 pub(crate) use self::digests::{DigestPage, RESULTS, find as digests_in};
-pub(crate) use self::holders::{BACKUPS, Holder, HolderPage};
+pub(crate) use self::holders::{BACKUPS, HolderPage};
 pub(crate) use self::keys::Announced;
 pub use self::positional::Positional;
 pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};

@@ -12,7 +12,7 @@ use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::Delete;
-use crate::jobs::retention::freeing::{self, Scope};
+use crate::jobs::retention::freeing;
 use crate::machine::{Deletion, codec, require};
 use crate::routing::Node;
 
@@ -35,12 +35,9 @@ impl Engine {
     /// See [`store_usage`](Self::store_usage).
     #[boxed]
     pub async fn free_store(&self, older_than: Duration) -> Result<StoreFreed, EngineError> {
-        tokio::spawn(freeing::free(
-            Node::clone(&self.node),
-            Scope::OlderThan(older_than),
-        ))
-        .await
-        .map_err(codec)?
+        tokio::spawn(freeing::free(Node::clone(&self.node), older_than))
+            .await
+            .map_err(codec)?
     }
 
     /// Removes an artifact from the registry. Runs and aliases keep its content.

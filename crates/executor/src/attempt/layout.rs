@@ -30,6 +30,7 @@ use std::path::{Path, PathBuf};
 
 use meson_artifacts::Links;
 use meson_core::run::{LaunchKind, LaunchSpec};
+use meson_protocol::agent_files::TASKS;
 
 /// The path of the attempt's folder in a container.
 pub const CONTAINER_ROOT: &str = "/meson";
@@ -69,7 +70,7 @@ impl Layout {
 
     /// Creates the layout of a task in the sandbox of its executor.
     pub fn of_task(sandbox: &Path, task: &str) -> Self {
-        Self::on_host(sandbox.join("tasks").join(task))
+        Self::on_host(sandbox.join(TASKS).join(task))
     }
 
     /// Returns the layout for a container. The folder is mounted at [`CONTAINER_ROOT`].

@@ -9,6 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use meson_core::owner::Owner;
+use meson_protocol::agent_files::MODELS;
 
 use crate::settings::Settings;
 
@@ -30,7 +31,7 @@ impl ModelCaches {
     pub(crate) fn new(cache: &Path, settings: &Settings) -> Self {
         let of_pod = std::env::current_dir().ok().filter(|_| settings.in_pod);
         Self {
-            folder: cache.join("models"),
+            folder: cache.join(MODELS),
             temporary_home: of_pod.unwrap_or_else(|| settings.sandbox.clone()),
         }
     }

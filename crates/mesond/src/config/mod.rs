@@ -134,6 +134,9 @@ pub(crate) struct Config {
     // Only `mesond dev` has this folder; see `meson_protocol::shell`.
     #[serde(skip)]
     pub(crate) shells: Option<String>,
+    /// Only `mesond dev` has them.
+    #[serde(skip)]
+    pub(crate) local: Option<meson_api::LocalFolders>,
     // The processors and the MiB of memory that the agents of `mesond dev` share.
     #[serde(skip)]
     pub(crate) machine: Option<(usize, u64)>,

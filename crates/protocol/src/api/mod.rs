@@ -67,7 +67,7 @@ pub use self::shape::{
 pub use self::sign_on::{
     FinishSignOn, ProviderView, SignOnJob, SignOnStarted, SignedOn, StartSignOn,
 };
-pub use self::store::{FreeStore, StoreFreed, StoreHolder, StoreUsage};
+pub use self::store::{FreeStore, LocalUsage, StoreFreed, StoreHolder, StoreUsage};
 pub use self::stream::StepEvent;
 pub use self::training::{
     AliasVersion, AliasView, CurveView, RunCurves, RunScores, ScoreView, SetAlias,

@@ -15,6 +15,22 @@ pub struct StoreUsage {
     pub log_bytes: u64,
     /// The largest first, at most 100. A shared file counts for each of its holders.
     pub holders: Vec<StoreHolder>,
+    /// Only from `mesond dev`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local: Option<LocalUsage>,
+}
+
+/// The rest of the data folder of `mesond dev`. A file that the store has too does not count again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LocalUsage {
+    /// The folders of running and ended attempts.
+    pub attempt_bytes: u64,
+    /// Inputs and Python environments.
+    pub cache_bytes: u64,
+    /// What libraries have downloaded.
+    pub model_bytes: u64,
+    /// The history of runs, and the files of executors.
+    pub other_bytes: u64,
 }
 
 /// Something that keeps files in the store.

@@ -6,9 +6,11 @@
 //!     [`sweep`]   skips the parts of this index without expired runs
 //!     [`owners`]  once after the upgrade: artifacts get their owners
 //!   once a day, on the leader of the first shard:
-//!     [`search`]  digests in all shards ──► unused definitions, bundles, blobs and artifacts
-//!   every minute, on the same leader:
-//!     [`checkpoints`]  replaced checkpoints, except those of [`backups`] ──► [`freeing`], which decides with a [`survey`]
+//!     [`search`]  digests in all shards ──► unused definitions, bundles and artifacts
+//!   for each store, on a leader in its region:
+//!     [`collectors`]  the [`catalog`] of references ──► replaced checkpoints, except those of [`backups`], and unused blobs
+//!   on request:
+//!     [`freeing`]  the same, without the grace periods
 //!   after the end of an attempt:
 //!     [`logs`]    merges the parts of its log, or marks it as incomplete
 //! ```
@@ -21,14 +23,14 @@
 //! starts from marks in the replicated state.
 
 pub(crate) mod backups;
-mod checkpoints;
+mod catalog;
+mod collectors;
 pub(crate) mod freeing;
 mod logs;
 mod owners;
 pub(crate) mod ownership;
 mod runs;
 mod search;
-mod survey;
 mod sweep;
 
 use std::sync::Arc;
@@ -41,14 +43,15 @@ use meson_core::version::ClusterVersion;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+pub(crate) use self::catalog::IsIdle;
 use self::runs::LastSweep;
 pub(crate) use self::runs::{Delete, DeleteRun, active_parent};
-pub(crate) use self::search::IsIdle;
 use crate::actors::ActorNode;
 use crate::catalog::results;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::foundation::options::Retention;
 use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::machine::{Deleted, Deletion, Reader, allows};
 use crate::routing::{Leader, Node, ShardCall};
@@ -56,6 +59,28 @@ use crate::routing::{Leader, Node, ShardCall};
 /// The first search starts this long after this node became the leader. Before that, a step that
 /// ended while there was no leader may have uploaded blobs that the run does not refer to yet.
 const FIRST_SEARCH: Duration = Duration::from_secs(3_600);
+
+/// The time of the next search. `None`: this coordinator does not search.
+#[derive(Default)]
+struct SearchTimer(Option<Instant>);
+
+impl SearchTimer {
+    fn is_due(&mut self, is_leader: bool, retention: &Retention) -> bool {
+        let (now, first) = (Instant::now(), FIRST_SEARCH.min(retention.search_every));
+        let at = self.0.unwrap_or(now + first);
+        let is_due = is_leader && now >= at;
+        self.0 = is_leader.then_some(if is_due {
+            now + retention.search_every
+        } else {
+            at
+        });
+        is_due
+    }
+
+    fn retry(&mut self, retention: &Retention) {
+        self.0 = Some(Instant::now() + retention.every);
+    }
+}
 
 /// Starts the tasks of this module. They run until the engine shuts down.
 pub(crate) fn start(jobs: &Jobs, node: &ActorNode) {
@@ -71,15 +96,22 @@ pub(crate) fn start(jobs: &Jobs, node: &ActorNode) {
         jobs.start("mark incomplete logs", AtLimit::Rest, input, logs::mark);
     }
     jobs.start("delete old data", AtLimit::Rest, node.clone(), run);
-    let name = "free replaced checkpoints";
-    jobs.start(name, AtLimit::Rest, Node::clone(node), checkpoints::run);
+    if let Some(stores) = &node.options().stores {
+        let input = (Node::clone(node), stores.clone());
+        jobs.start(
+            "free replaced checkpoints",
+            AtLimit::Rest,
+            input,
+            collectors::run,
+        );
+    }
 }
 
 async fn run(node: ActorNode) {
     let retention = node.options().retention;
     let mut interval = tokio::time::interval(retention.every);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut search_at = None;
+    let mut timer = SearchTimer::default();
     let mut sweeps = Vec::new();
     loop {
         let is_interval = tokio::select! {
@@ -102,18 +134,12 @@ async fn run(node: ActorNode) {
             }
             _ => false,
         };
-        if !searches {
-            search_at = None;
-            continue;
-        }
-        let first = FIRST_SEARCH.min(retention.search_every);
-        let at = *search_at.get_or_insert_with(|| Instant::now() + first);
-        if Instant::now() >= at {
-            search_at = Some(Instant::now() + retention.search_every);
-            if let Err(error) = search::run(&node).await {
-                tracing::warn!(%error, "cannot delete unused data, trying again later");
-                search_at = Some(Instant::now() + retention.every);
-            }
+        let artifacts = node.retention().artifacts;
+        if timer.is_due(searches, &retention)
+            && let Err(error) = Box::pin(search::run(&node, retention.idle_state, artifacts)).await
+        {
+            tracing::warn!(%error, "cannot delete unused data, trying again later");
+            timer.retry(&retention);
         }
     }
 }

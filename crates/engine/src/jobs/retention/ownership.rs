@@ -1,14 +1,15 @@
-//! The id of the cluster. The retention deletes data only in a store whose [marker](meson_artifacts::Marker) has this id.
+//! The id of the cluster. The retention deletes data only in a store whose [`Marker`] has this id.
 //!
 //! A name or a secret would not do, because a copied configuration has the same ones.
 
 use std::collections::BTreeSet;
 
-use meson_artifacts::{Error, Store};
+use meson_artifacts::{Error, Marker, Store, Stores};
 use meson_consensus::View;
 use meson_core::ids::RunId;
 use serde::{Deserialize, Serialize};
 
+use super::catalog::failed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::topology::Topology;
@@ -54,14 +55,31 @@ pub(super) async fn own_stores(node: &Node) -> Result<Vec<Result<Store, Error>>,
         .ask_all(|it| async move { Ok((it.blobs.marker().await?, it)) })
         .await
     {
-        if let Ok((Some(marker), _)) = &read
-            && cluster_id(node, None).await?.as_ref() != Some(&marker.id)
+        if let Ok((marker, _)) = &read
+            && !has_own(node, marker.as_ref()).await?
         {
             continue;
         }
         own.push(read.map(|(_, store)| store));
     }
     Ok(own)
+}
+
+/// Returns false if this store belongs to another cluster.
+pub(super) async fn is_own(
+    node: &Node,
+    stores: &Stores,
+    store: &Store,
+) -> Result<bool, EngineError> {
+    let marker = stores.ask(store, store.blobs.marker()).await;
+    has_own(node, marker.map_err(failed)?.as_ref()).await
+}
+
+async fn has_own(node: &Node, marker: Option<&Marker>) -> Result<bool, EngineError> {
+    Ok(match marker {
+        Some(marker) => cluster_id(node, None).await?.as_ref() == Some(&marker.id),
+        None => true,
+    })
 }
 
 shard_call! {

@@ -21,6 +21,8 @@ pub(crate) enum StoreCommand {
     /// Show the size of the store, and the runs and artifacts that use the most. This is the default.
     Usage,
     /// Delete replaced checkpoints and other files that nothing refers to, without the usual grace period.
+    ///
+    /// With `mesond dev`, also delete the folders of deleted runs and unused cache entries, but no downloaded models.
     Free {
         /// Keep younger files, except for replaced checkpoints. `0s` is safe while no client is submitting a run.
         #[arg(long, default_value = "1h", value_name = "TIME")]
@@ -56,12 +58,20 @@ pub(crate) async fn run(
 }
 
 fn usage(usage: &StoreUsage) -> String {
-    let parts = [
+    let mut parts = vec![
         ("files in use", usage.used_bytes),
         ("replaced checkpoints", usage.replaced_checkpoint_bytes),
         ("other unused files", usage.unused_bytes),
         ("logs", usage.log_bytes),
     ];
+    parts.extend(usage.local.iter().flat_map(|it| {
+        [
+            ("folders of attempts", it.attempt_bytes),
+            ("cached inputs and environments", it.cache_bytes),
+            ("downloaded models", it.model_bytes),
+            ("history and other files", it.other_bytes),
+        ]
+    }));
     let total = ("total", parts.iter().map(|it| it.1).sum());
     let mut table = show::table(&["CONTENT", "SIZE"]);
     table.add_rows(
