@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use meson_artifacts::{
     BlobStore, Cache, Digest, DigestLocks, Error, StoreConfig, bundle, create_private,
 };
+use meson_protocol::agent_files::{INPUTS, PARTS};
 use meson_protocol::task::StoreLocation;
 use nix::sys::statvfs::statvfs;
 use nix::unistd::Uid;
@@ -38,6 +39,8 @@ pub struct Storage {
     /// Whether the store is a folder on this machine, as with `mesond dev`.
     pub(crate) is_beside_store: bool,
     pub(crate) models: ModelCaches,
+    /// Has the folders whose path must be the same on each agent.
+    pub(crate) fixed: PathBuf,
     bundles: PathBuf,
     /// Held while a bundle is downloaded.
     bundle_locks: DigestLocks,
@@ -68,11 +71,18 @@ impl Storage {
             .unwrap_or(DEFAULT_CACHE_BYTES.min(disk / 4));
         delete_old_bundles(&folder.join("bundles"));
         Ok(Self {
-            cache: Cache::open(&folder.join("inputs"), user, limit)?,
-            parts: Cache::open(&folder.join("parts"), user, PARTS_BYTES.min(limit / 4))?,
+            cache: Cache::open(&folder.join(INPUTS), user, limit)?,
+            parts: Cache::open(&folder.join(PARTS), user, PARTS_BYTES.min(limit / 4))?,
             is_reused: is_reused.into(),
             is_beside_store: settings.shells.is_some() && !settings.is_job,
             models: ModelCaches::new(&folder, settings),
+            // All Pods have the same sandbox, and its size is limited.
+            fixed: if settings.in_pod {
+                &settings.sandbox
+            } else {
+                &folder
+            }
+            .join("resuming"),
             bundles: folder.join("bundles"),
             bundle_locks: DigestLocks::default(),
         })

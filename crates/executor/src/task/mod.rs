@@ -21,6 +21,7 @@ mod collect;
 mod exchange;
 mod external;
 mod file_order;
+mod fixed_folder;
 mod handover;
 mod inputs;
 mod launch;
@@ -54,6 +55,7 @@ use std::time::Duration;
 
 use meson_core::run::judge::Work;
 use meson_core::run::{ResultKey, limits};
+use meson_protocol::agent_files::LOGS;
 use meson_protocol::moments::Moment;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use meson_protocol::token::ClusterSecret;
@@ -62,6 +64,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
+use self::fixed_folder::FixedFolder;
 use self::inputs::Provided;
 use self::moments::Moments;
 use self::training::{Interruption, Training};
@@ -150,12 +153,23 @@ pub async fn run(
     let own_layout = Layout::of_task(sandbox, events.task());
     let home = context.reuse.home(&payload, sandbox);
     let shared = SharedFolder::of(&payload, &context.settings);
-    let files = match (&home, &shared) {
+    let mut fixed = None;
+    if home.is_none() && shared.is_none() {
+        fixed = Box::pin(FixedFolder::claim(
+            &payload.spec,
+            context.storage.fixed.clone(),
+        ))
+        .await;
+    }
+    let other_root =
+        (shared.as_ref().map(SharedFolder::root)).or(fixed.as_ref().map(FixedFolder::root));
+    let is_in_sandbox = other_root.is_none();
+    let files = match (&home, other_root) {
         (Some(home), _) => Arc::clone(&home.files),
-        (None, Some(shared)) => Arc::new(Files::new(shared.root(), Keeps::Folders)),
+        (None, Some(root)) => Arc::new(Files::new(root, Keeps::Folders)),
         (None, None) => Arc::new(context.retention.folder(&payload, own_layout.root())),
     };
-    let logs_folder = sandbox.join("logs").join(events.task());
+    let logs_folder = sandbox.join(LOGS).join(events.task());
     let outcome = match open(&context, &payload, &logs_folder, events.task()) {
         Err(failure) => Outcome::failed(failure),
         Ok((coordinators, logs)) => {
@@ -188,6 +202,7 @@ pub async fn run(
                         moments: &moments,
                         abandoned: &Notify::new(),
                         shared: shared.as_ref(),
+                        is_in_sandbox,
                         is_doubtful: &AtomicBool::new(false),
                         has_saved: &AtomicBool::new(false),
                     };
@@ -219,10 +234,13 @@ pub async fn run(
     let stays_warm = home.map(|it| context.reuse.release(it, succeeded, resources, &own_layout));
     drop(gpus);
     events.ended(outcome).await;
+    if let Some(fixed) = fixed {
+        fixed.delete().await;
+    }
     let retention = &context.retention;
     let is_reused = match stays_warm {
         Some(stays) => stays,
-        None if shared.is_some() => false,
+        None if !is_in_sandbox => false,
         None => succeeded && retention.recycle(&payload, &files).await.is_some(),
     };
     if let Some(bytes) = files.project_bytes().filter(|_| !succeeded && !is_reused) {
@@ -286,6 +304,8 @@ struct Attempt<'a> {
     abandoned: &'a Notify,
     /// Contains [`Self::layout`], if Spark's workers must see it.
     shared: Option<&'a SharedFolder>,
+    /// False: its folder is a shared or a fixed one, which is deleted at its end.
+    is_in_sandbox: bool,
     /// Whether the results may lack files, so that they must not be cached.
     is_doubtful: &'a AtomicBool,
     /// Whether it has requested a checkpoint.

@@ -25,7 +25,7 @@ pub(super) async fn unpack(
     index: Index,
 ) -> Result<(), TaskFailure> {
     let (context, payload) = (attempt.context, attempt.payload);
-    let is_kept = attempt.home.is_none() && attempt.shared.is_none() && keeps_project(payload);
+    let is_kept = attempt.home.is_none() && attempt.is_in_sandbox && keeps_project(payload);
     let work = attempt.layout.work();
     let failed = |error: Error| not_unpacked(bundle, &error);
     let spare = match is_kept {

@@ -13,10 +13,12 @@ def save(state):
         os.replace(target, "last.json")
 
 
-state = {"epoch": 0, "weight": 10.0, "momentum": 0.0}
+state = {"epoch": 0, "weight": 10.0, "momentum": 0.0, "folder": os.getcwd()}
 if os.path.exists("last.json") and "never-loads" not in sys.argv:
     with open("last.json") as file:
         state = json.load(file)
+    # Lightning forgets its best score if its folder has moved.
+    assert state["folder"] == os.getcwd()
     if "momentum" in sys.argv:
         state["momentum"] = 0.0
 if "saves-at-start" in sys.argv:

@@ -282,7 +282,7 @@ impl Workdir {
             true => format!(
                 "deleting files that the step has written: {names}; to keep them, make them outputs, or use `keep` for a script"
             ),
-            false if attempt.shared.is_some() => format!("deleting files of this attempt: {names}"),
+            false if !attempt.is_in_sandbox => format!("deleting files of this attempt: {names}"),
             false => format!(
                 "files of this attempt are not stored: {names}; until the agent deletes them, they are in {} on {}",
                 attempt.layout.work().display(),
