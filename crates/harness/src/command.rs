@@ -14,6 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     check::Promise,
+    history::verdicts::Verdicts,
     repetition,
     report::{headline, interruptions, junit, merged, table, timeline},
     scenarios::{self, Outcome, Plan, Scenario, quick},
@@ -169,6 +170,23 @@ impl Options {
             own.limit = Duration::from_secs(self.workflow_limit.into());
         }
         Ok(own)
+    }
+
+    /// Returns a line for each name that has had no effect. It may have a typing error.
+    fn without_effect(&self, verdicts: &Verdicts) -> String {
+        let accepted = verdicts.accepted();
+        let accepts = self.accept.iter().filter(|it| !accepted.contains(*it));
+        let is_used = |name: &String| {
+            verdicts
+                .workflows
+                .iter()
+                .any(|it| it.ignored.contains(name))
+        };
+        let ignores = self.ignore.iter().filter(|it| !is_used(it));
+        let accepts =
+            accepts.map(|it| format!("note: --accept {it} fits no finding of this test\n"));
+        let ignores = ignores.map(|it| format!("note: --ignore {it} has left nothing out\n"));
+        accepts.chain(ignores).collect()
     }
 
     fn bin(&self) -> Result<PathBuf> {
@@ -412,6 +430,7 @@ fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: boo
     };
     let (mut text, mut scenarios) = (table(outcomes), Vec::new());
     text.extend(skipped.iter().map(|line| format!("SKIPPED {line}\n")));
+    text.push_str(&options.without_effect(&merged(outcomes)));
     let arguments = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
     let command = repetition::command(&arguments, options.seed);
     text.push_str(&format!("\n{}\n", headline(outcomes)));

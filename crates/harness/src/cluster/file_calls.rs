@@ -1,4 +1,4 @@
-//! Decodes the system calls with which a step opens or renames a file.
+//! Decodes the system calls with which a step opens or renames a file, or creates a folder.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -22,6 +22,9 @@ pub(super) const CALLS: &[libc::c_long] = &[
     libc::SYS_renameat2,
     #[cfg(target_arch = "x86_64")]
     libc::SYS_rename,
+    libc::SYS_mkdirat,
+    #[cfg(target_arch = "x86_64")]
+    libc::SYS_mkdir,
 ];
 
 /// What a call does with its file.
@@ -31,6 +34,7 @@ pub(super) enum Access {
     Open(i32),
     /// Another file gets this name.
     Rename,
+    NewFolder,
     Stat,
 }
 
@@ -41,6 +45,9 @@ impl Access {
             libc::SYS_newfstatat | libc::SYS_statx | libc::SYS_faccessat | libc::SYS_faccessat2 => {
                 Self::Stat
             }
+            libc::SYS_mkdirat => Self::NewFolder,
+            #[cfg(target_arch = "x86_64")]
+            libc::SYS_mkdir => Self::NewFolder,
             _ => Self::Rename,
         }
     }
@@ -62,6 +69,8 @@ pub(super) fn path_of(call: &libc::seccomp_notif) -> Option<PathBuf> {
         libc::SYS_renameat | libc::SYS_renameat2 => (arguments[2] as i32, arguments[3]),
         #[cfg(target_arch = "x86_64")]
         libc::SYS_rename => (libc::AT_FDCWD, arguments[1]),
+        #[cfg(target_arch = "x86_64")]
+        libc::SYS_mkdir => (libc::AT_FDCWD, arguments[0]),
         _ => (arguments[0] as i32, arguments[1]),
     };
     let mut bytes = [0; libc::PATH_MAX as usize];
@@ -114,12 +123,14 @@ impl FileCall {
     }
 
     pub(crate) fn writes(&self) -> bool {
-        self.access.writes()
+        self.access.writes() || (self.access == Access::NewFolder && !self.path.exists())
     }
 
-    /// Opens the file in the place of the step. If the step dies now, the disk is as after a kill before its first write.
+    /// Opens the file or creates the folder in the place of the step. If the step dies now, the disk is as after a kill before its first write.
     pub(crate) fn begin_write(&self) {
-        if let Access::Open(flags) = self.access {
+        if self.access == Access::NewFolder {
+            let _ = fs::create_dir(&self.path);
+        } else if let Access::Open(flags) = self.access {
             let _ = File::options()
                 .write(true)
                 .create(flags & libc::O_CREAT != 0)

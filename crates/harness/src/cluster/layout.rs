@@ -349,7 +349,13 @@ impl Layout {
             let name = settings.pool_name(index);
             let master = format!("http://{}", self.pools[index]);
             // Without a cache, each input must come from the store.
-            toml += &config::pool([master], &executor, ", cpus = 0.1, mem = 64, cache = \"\"")?;
+            let cache = settings.has_cache.then(|| self.folder().join("cache"));
+            let cache = toml::Value::from(cache.unwrap_or_default().display().to_string());
+            toml += &config::pool(
+                [master],
+                &executor,
+                &format!(", cpus = 0.1, mem = 64, cache = {cache}"),
+            )?;
             writeln!(toml, "name = {name:?}\nregion = {region:?}")?;
             toml += "role = \"*\"\npacking = \"spread\"\n";
             // The user's steps, and the project that runs without a region, need the user's Python.

@@ -1,5 +1,7 @@
 //! What a test has found out about the user's layout and workflows. A mistake there is not a broken promise of Meson.
 
+use std::collections::BTreeSet;
+
 use meson_protocol::api::Loss;
 use meson_protocol::curves::Point;
 use meson_protocol::survival::{rows, weaknesses};
@@ -50,9 +52,14 @@ impl Verdicts {
         }
     }
 
-    pub(crate) fn has_accepted(&self) -> bool {
-        self.layout.iter().any(|it| it.is_accepted)
-            || self.workflows.iter().any(|it| !it.accepted.is_empty())
+    /// Returns the names of the findings that are accepted.
+    pub(crate) fn accepted(&self) -> BTreeSet<String> {
+        let parts = self.layout.iter().filter(|it| it.is_accepted);
+        let others = self.workflows.iter().flat_map(|it| &it.accepted);
+        parts
+            .map(|it| weakness_name(&it.loss))
+            .chain(others.map(|it| it.name.clone()))
+            .collect()
     }
 
     #[must_use]
@@ -113,6 +120,8 @@ pub struct WorkflowVerdict {
     pub not_tested: Vec<String>,
     #[serde(flatten)]
     pub doubts: Doubts,
+    /// The values of `--ignore` that have left something out.
+    pub ignored: BTreeSet<String>,
     #[serde(skip)]
     pub plots: Vec<Plot>,
 }

@@ -9,7 +9,7 @@ pub(super) const REPLAY: &str = "a dynamic function runs again after a fault, an
 pub(super) const REPEATABLE: &str = "a step can run again after any part of its work; make it safe to repeat, and let it end if its \
     checkpoint has all the work";
 pub(super) const HALF_WRITTEN: &str = "a kill during a save leaves files that are incomplete, or do not belong together; write the whole \
-    state to one new file, and then rename it to the old name";
+    state to a new file or folder and then rename it, or skip an incomplete save when you load";
 
 /// What has happened to a step in a run with faults.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,6 +34,10 @@ pub(super) fn of(comparison: &Comparison, circumstances: Circumstances) -> Strin
     let has_curve = has(Evidence::Curve);
     let has_values = has_curve || has(Evidence::Value) || has(Evidence::Text(Lines::Changed));
     let causes = [
+        (
+            has(Evidence::Name) && !has_values,
+            "only a text differs, so it depends on a value that the checkpoint lacks, or on the files that an earlier attempt has left",
+        ),
         (
             has(Evidence::Missing),
             "a missing file or field was written by an earlier attempt, and is not in the checkpoint",

@@ -18,6 +18,8 @@ pub(super) struct Comparison {
     pub(super) unclear: Vec<Unclear>,
     /// The comparable metrics, each with the first step at which it differs.
     pub(super) curves: Vec<(String, Option<i64>)>,
+    /// The values of `--ignore` that have left something out.
+    pub(super) ignored: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +36,8 @@ pub(super) type Files = [String; 2];
 pub(super) enum Evidence {
     Curve,
     Value,
+    /// A string in a value, like a name.
+    Name,
     Missing,
     Text(Lines),
 }
@@ -324,8 +328,14 @@ impl Walk<'_> {
             }
             _ if expected == found => {}
             _ => {
+                let is_name = expected.is_string() && found.is_string();
+                let evidence = if is_name {
+                    Some(Evidence::Name)
+                } else {
+                    different
+                };
                 let [found, expected] = [found, expected].map(|it| stored::shown(&it.to_string()));
-                self.find(different, format!("{found} instead of {expected}"));
+                self.find(evidence, format!("{found} instead of {expected}"));
             }
         }
     }

@@ -6,6 +6,7 @@ use super::aim::{Habits, Place};
 use super::compare::{Comparison, Files, Unclear, Why};
 use crate::history::verdicts::{Doubt, Fails, Likeness, Reaction, WorkflowVerdict};
 use crate::repetition::quoted_if_needed;
+use crate::settings::OwnWorkflows;
 
 /// The results that a sentence names.
 pub(super) const MOST_NAMED: usize = 3;
@@ -29,6 +30,12 @@ pub(super) fn of_faults(verdict: &WorkflowVerdict, habits: &Habits) -> Vec<Doubt
         let own = Vec::from_iter(hits.iter().filter(|it| it.step == place.to_string()));
         let has_resumed = own.iter().any(|it| it.reaction == Reaction::Resumed);
         let step = &place.step;
+        // The call of a workflow has the result of its steps.
+        let is_seen_elsewhere = step.contains('/')
+            || verdict
+                .trials
+                .iter()
+                .any(|it| it.has_passed_check.is_some());
         let (kind, fails, text) = match () {
             () if own.is_empty() => continue,
             () if habit.has_state && habit.saves == 0 && !has_resumed => (
@@ -44,13 +51,13 @@ pub(super) fn of_faults(verdict: &WorkflowVerdict, habits: &Habits) -> Vec<Doubt
                  its working directory, and load from there",
             ),
             () if has_resumed
-                && !has_compared
+                && !is_seen_elsewhere
                 && own.iter().all(|it| it.result == Likeness::Nothing) =>
             {
                 (
                     "no_results",
                     Fails::IfStrict,
-                    "resumes, but has no result to compare; return its model, or log a curve",
+                    "resumes, but has no result to compare; return its model, log a curve, or add --check",
                 )
             }
             () => continue,
@@ -61,7 +68,12 @@ pub(super) fn of_faults(verdict: &WorkflowVerdict, habits: &Habits) -> Vec<Doubt
 }
 
 /// Returns the doubts about the results of one step. `has_resumed`: it has continued from a checkpoint in this run.
-pub(super) fn of_results(step: &str, all: &[&Comparison], has_resumed: bool) -> Vec<Doubt> {
+pub(super) fn of_results(
+    step: &str,
+    all: &[&Comparison],
+    has_resumed: bool,
+    options: &OwnWorkflows,
+) -> Vec<Doubt> {
     let unclear = BTreeSet::from_iter(all.iter().flat_map(|it| &it.unclear));
     let (mut doubts, mut names) = (Vec::new(), BTreeSet::new());
     let (mut unreadable, others): (Vec<&Unclear>, Vec<&Unclear>) = unclear
@@ -80,9 +92,10 @@ pub(super) fn of_results(step: &str, all: &[&Comparison], has_resumed: bool) -> 
                 ));
             }
         }
-        if unreadable
-            .iter()
-            .any(|it| matches!(it.why, Why::Unreadable(_, Some(_))))
+        if options.compare.is_none()
+            && unreadable
+                .iter()
+                .any(|it| matches!(it.why, Why::Unreadable(_, Some(_))))
         {
             text.push_str("\nlook at both versions, or give the test a command that compares them, with --compare COMMAND");
         }

@@ -1,5 +1,7 @@
 //! The names of results, and the ones that the user has left out with `--ignore`.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::results::Left;
@@ -43,19 +45,52 @@ fn fits(pattern: &str, text: &str) -> bool {
     })
 }
 
-/// Removes the ignored curves, outputs, files and fields.
-pub(super) fn remove(left: &mut Left, ignored: &[String]) {
-    fn remove_in(value: &mut Value, name: &str, ignored: &[String]) {
+/// Removes the ignored curves, outputs, files and fields. Returns those of the `ignored` names that it has found.
+pub(super) fn remove(left: &mut Left, ignored: &[String]) -> BTreeSet<String> {
+    fn remove_in(value: &mut Value, name: &str, stays: &mut impl FnMut(&str) -> bool) {
         if let Value::Object(fields) = value {
             fields.retain(|key, inner| {
                 let name = inner_name(name, key);
-                remove_in(inner, &name, ignored);
-                !is_ignored(&name, ignored)
+                remove_in(inner, &name, stays);
+                stays(&name)
             });
         }
     }
-    left.curves.retain(|name, _| !is_ignored(name, ignored));
-    remove_in(&mut left.outputs, "", ignored);
+    let mut found = BTreeSet::new();
+    let mut stays = |name: &str| {
+        let fitting = ignored
+            .iter()
+            .filter(|it| is_ignored(name, std::slice::from_ref(it)));
+        found.extend(fitting.cloned());
+        !is_ignored(name, ignored)
+    };
+    left.curves.retain(|name, _| stays(name));
+    remove_in(&mut left.outputs, "", &mut stays);
+    found
+}
+
+/// Replaces the working directories of attempts in all texts and names. Libraries save them, and each run has other ones.
+pub(super) fn hide_folders(value: &mut Value, folders: &BTreeSet<String>) {
+    let hide = |text: &str| {
+        let mut starts = text.match_indices('/').map(|it| &text[it.0..]);
+        let found = starts.find_map(|rest| {
+            let folder = folders.range(..=rest.to_owned()).next_back()?;
+            rest.starts_with(folder).then_some(folder)
+        });
+        found.map_or_else(|| text.to_owned(), |it| text.replace(it, "WORKDIR"))
+    };
+    match value {
+        Value::String(text) => *text = hide(text),
+        Value::Array(items) => items.iter_mut().for_each(|it| hide_folders(it, folders)),
+        Value::Object(fields) => {
+            fields.values_mut().for_each(|it| hide_folders(it, folders));
+            *fields = std::mem::take(fields)
+                .into_iter()
+                .map(|(key, it)| (hide(&key), it))
+                .collect();
+        }
+        _ => {}
+    }
 }
 
 #[cfg(test)]
@@ -74,6 +109,19 @@ mod tests {
         remove(&mut found, &["config/mode", "loss"].map(str::to_owned));
         let rest = json!({"out/a.pt": {"config": {"model": 2}, "mode": 3}});
         assert!(found.outputs == rest && found.curves.is_empty());
+    }
+
+    #[test]
+    fn working_directory_is_the_same_in_each_run() {
+        let mut value = json!({"best": {"/a/1/work/best.pt": 1}, "path": ["at /a/2/work", "/a/3"]});
+        hide_folders(
+            &mut value,
+            &["/a/1/work", "/a/2/work"].map(str::to_owned).into(),
+        );
+        assert_eq!(
+            value,
+            json!({"best": {"WORKDIR/best.pt": 1}, "path": ["at WORKDIR", "/a/3"]})
+        );
     }
 
     #[test]

@@ -92,6 +92,7 @@ impl<'a> Injector<'a> {
         {
             let place = self.place(task).await?;
             if !place.installs_packages() {
+                self.session.work_folders().insert(work_folder.clone());
                 let reported = resumes.then(|| work_folder.into());
                 self.files
                     .begin(number, place.to_string(), folder.into(), reported);

@@ -61,10 +61,15 @@ impl Reference {
                 unanswered: Default::default(),
             };
             contents.open("", outputs.collect()).await?;
+            let mut ignored = BTreeSet::new();
             for left in rehearsals.iter_mut().chain([&mut found]) {
-                ignored::remove(left, &session.own.ignored);
+                ignored::hide_folders(&mut left.outputs, &session.work_folders());
+                ignored.extend(ignored::remove(left, &session.own.ignored));
             }
-            let mut comparison = Comparison::of(&rehearsals, &found);
+            let mut comparison = Comparison {
+                ignored,
+                ..Comparison::of(&rehearsals, &found)
+            };
             for Unclear { name, why, .. } in &mut comparison.unclear {
                 if let (Why::Unreadable(text, _), Some(reason)) =
                     (why, contents.unanswered.borrow().get(name))

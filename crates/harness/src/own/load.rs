@@ -95,7 +95,8 @@ async fn keep_active(
                         verdict.blame(mistake);
                     }
                     for (place, comparison) in &comparisons {
-                        let doubts = doubts::of_results(&place.step, &[comparison], false);
+                        let doubts =
+                            doubts::of_results(&place.step, &[comparison], false, &session.own);
                         doubts.into_iter().for_each(|it| verdict.doubt(it));
                     }
                     if !verdict.has_failed_check()

@@ -1,6 +1,8 @@
 //! Runs a workflow of the user once, and reads what the run has left.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -34,6 +36,7 @@ pub(crate) struct Session {
     /// For downloaded files and the output of checks.
     pub(super) folder: PathBuf,
     pub(super) comparer: Option<Comparer>,
+    work_folders: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// How a run has ended.
@@ -85,9 +88,17 @@ impl Session {
             recorder: recorder.clone(),
             mesonctl,
             own: own.clone(),
+            work_folders: Arc::default(),
             comparer: (own.compare.as_ref()).map(|it| Comparer::new(it, own.limit, &folder)),
             folder,
         })
+    }
+
+    /// Returns the working directories of all attempts whose moments the test has seen.
+    pub(super) fn work_folders(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.work_folders
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn asker(&self) -> Asker<'_> {

@@ -148,11 +148,13 @@ impl Subject {
 
     /// Returns whether the test must see the files that its steps open. Such steps cannot gain privileges, as with `sudo`.
     pub(crate) fn needs_file_watch(&self, own: &OwnWorkflows) -> bool {
+        own.is_strict || self.has_several_steps() || self.resumes(own)
+    }
+
+    /// Returns whether a step may resume by itself.
+    pub(crate) fn resumes(&self, own: &OwnWorkflows) -> bool {
         let mut steps = self.definition.iter().flat_map(Definition::steps);
-        own.is_strict
-            || own.resumes
-            || self.has_several_steps()
-            || steps.any(|(_, it)| it.options.resumes)
+        own.resumes || steps.any(|(_, it)| it.options.resumes || it.options.dynamic)
     }
 
     /// Returns whether a run can have more than one step or iteration.

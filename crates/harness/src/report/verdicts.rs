@@ -25,7 +25,7 @@ pub(crate) fn headline(outcomes: &[Outcome]) -> String {
         0 if outcomes.iter().any(|it| it.is_unclear(true)) => {
             "The test found no mistake, but its verdict is unclear. ".to_owned()
         }
-        0 if merged(outcomes).has_accepted() => {
+        0 if !merged(outcomes).accepted().is_empty() => {
             "The test found only what you have accepted. ".to_owned()
         }
         0 if has_verdicts => "The test found no mistake of yours. ".to_owned(),

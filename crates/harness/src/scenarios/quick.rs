@@ -31,6 +31,7 @@ pub(crate) async fn run(
     let mut settings = settings_for(subjects.iter().filter_map(|it| it.definition.as_ref()));
     settings.own = own.clone();
     settings.watches_files = subjects.iter().any(|it| it.needs_file_watch(own));
+    settings.has_cache = subjects.iter().any(|it| it.resumes(own));
     let recorder = Recorder::create(&folder.join("history.jsonl"), true)?;
     let _host = HostWatch::start(&recorder, folder)?;
     let cluster = Cluster::start(bin, folder, &settings, seed, None, &recorder).await?;

@@ -137,6 +137,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     settings.own.gets_aimed_faults &= !subjects.is_empty() && settings.kubernetes.is_none();
     settings.watches_files = settings.own.gets_aimed_faults
         && subjects.iter().any(|it| it.needs_file_watch(&settings.own));
+    settings.has_cache = subjects.iter().any(|it| it.resumes(&settings.own));
     let mut workload = Workload::compile()?
         .of_regions(&settings.pool_regions())?
         .choose(&settings.load.workflows)?;

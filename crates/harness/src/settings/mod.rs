@@ -97,6 +97,9 @@ pub struct Settings {
     /// Whether the harness sees the files that steps open, while it aims faults. Set by scenarios.
     #[serde(skip)]
     pub watches_files: bool,
+    /// Whether the agents share a cache, as those of a real pool have one.
+    #[serde(skip)]
+    pub has_cache: bool,
     /// Whether each server gets a machine of its own, if the harness runs as root. Pods and a user's steps need the host.
     #[serde(skip)]
     pub apart: bool,
@@ -319,6 +322,7 @@ impl Default for Settings {
             slow_disks: false,
             zones: Vec::new(),
             watches_files: false,
+            has_cache: false,
             apart: false,
             own: OwnWorkflows::default(),
             servers: None,

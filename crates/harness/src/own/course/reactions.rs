@@ -148,7 +148,7 @@ impl Course {
                 let all = self.target(attempt).map_or(0, |it| it.habit.saves);
                 if let kills @ 2.. = self.kills(place) {
                     hit.fault = match self.is_stuck(place) {
-                        true => format!("SIGKILL after the first save of {kills} attempts"),
+                        true => format!("SIGKILL after its first save, {kills} times"),
                         false => format!("SIGKILL after {kills} of {all} checkpoints"),
                     };
                 }

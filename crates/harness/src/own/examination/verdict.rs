@@ -82,6 +82,12 @@ impl Examination<'_> {
         self.verdict.not_comparable =
             doubts::not_comparable(stable.iter().chain(all.iter().flatten()));
 
+        let ignored = stable
+            .iter()
+            .chain(all.iter().flatten())
+            .flat_map(|(_, it)| it.ignored.iter().cloned());
+        self.verdict.ignored = ignored.collect();
+
         let starting_over = self.blame_repetitions(reference, &played, habits);
         for it in &mut played {
             it.hits.extend(it.course.hits(&starting_over));
@@ -237,7 +243,7 @@ impl Examination<'_> {
             }
         }
         for (step, (comparisons, has_resumed)) in steps {
-            for doubt in doubts::of_results(step, &comparisons, has_resumed) {
+            for doubt in doubts::of_results(step, &comparisons, has_resumed, &self.session.own) {
                 self.verdict.doubt(doubt);
             }
         }
@@ -259,7 +265,7 @@ impl Examination<'_> {
         for (step, (iterations, saves)) in &steps {
             if *saves == 1 {
                 untested.push(format!(
-                    "whether step {step} loads its checkpoint: it saves only once"
+                    "whether step {step} repeats the work before its checkpoint: it saves only once"
                 ));
             }
             if *iterations > MOST_ITERATIONS {
