@@ -7,11 +7,13 @@
 //! * [`checks`]: checks of language and structure, for `verify`. [`linters`]: checks of Python and TypeScript.
 //! * [`phases`]: measures the time of each phase of a command. [`processor`]: counts processor time.
 //! * [`releases`], [`revision`]: build programs of earlier releases and of other revisions.
+//! * [`defects`]: puts known defects back, for `sim`.
 //! * [`shell`]: prints a command and runs it.
 
 mod bench;
 mod chaos;
 mod checks;
+mod defects;
 mod demo;
 mod dist;
 mod docs;

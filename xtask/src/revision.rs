@@ -1,6 +1,7 @@
 //! Builds programs of other revisions. They share this workspace's build folder, so dependencies are not built twice.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::Context;
 
@@ -46,6 +47,25 @@ pub(crate) fn build(
     profile: Profile,
     to: &Path,
 ) -> anyhow::Result<()> {
+    let source = check_out(revision, patches)?;
+    let mut build = cargo_in(&source, "build", profile)?;
+    build.args(["--workspace", "--bin", name]);
+    if patches.is_empty() {
+        // A release is built only once, and is not debugged.
+        build.env("CARGO_PROFILE_DEV_DEBUG", "false");
+        build.env("CARGO_INCREMENTAL", "0");
+    }
+    shell::run(&mut build)?;
+    // Copied under another name first, so that an interrupted copy is not taken for a program.
+    let (programs, copy) = (source.join("target"), to.with_extension("copying"));
+    std::fs::copy(programs.join(profile.folder()).join(name), &copy)
+        .and_then(|_| std::fs::rename(&copy, to))
+        .with_context(|| format!("cannot write {}", to.display()))?;
+    remove(&source)
+}
+
+/// Returns a folder with the files of a revision, and these patches.
+pub(crate) fn check_out(revision: &str, patches: &[PathBuf]) -> anyhow::Result<PathBuf> {
     let source = shell::cache()?.join("source");
     // Left over from an interrupted command.
     shell::succeeds(git("remove").arg(&source));
@@ -61,9 +81,13 @@ pub(crate) fn build(
             )
         })?;
     }
+    Ok(source)
+}
+
+/// Returns a command of cargo for such a folder.
+pub(crate) fn cargo_in(source: &Path, command: &str, profile: Profile) -> anyhow::Result<Command> {
     let mut build = cargo();
-    build.args(["build", "--quiet", "--workspace", "--bin", name]);
-    build.arg(profile.option());
+    build.args([command, "--quiet", profile.option()]);
     build.arg("--manifest-path").arg(source.join("Cargo.toml"));
     // Only the finished program goes to another folder, so that it does not replace the one of this revision.
     // https://doc.rust-lang.org/cargo/reference/config.html#buildbuild-dir
@@ -74,21 +98,14 @@ pub(crate) fn build(
     // Cargo keeps our packages apart only if the wrapper differs. Otherwise later builds would use the patched ones.
     // https://doc.rust-lang.org/cargo/reference/config.html#buildrustc-workspace-wrapper
     build.env("RUSTC_WORKSPACE_WRAPPER", "env");
-    if patches.is_empty() {
-        // A release is built only once, and is not debugged.
-        build.env("CARGO_PROFILE_DEV_DEBUG", "false");
-        build.env("CARGO_INCREMENTAL", "0");
-    }
-    shell::run(&mut build)?;
-    // Copied under another name first, so that an interrupted copy is not taken for a program.
-    let copy = to.with_extension("copying");
-    std::fs::copy(programs.join(profile.folder()).join(name), &copy)
-        .and_then(|_| std::fs::rename(&copy, to))
-        .with_context(|| format!("cannot write {}", to.display()))?;
-    shell::run_quietly(git("remove").arg(&source))
+    Ok(build)
 }
 
-fn git(action: &str) -> std::process::Command {
+pub(crate) fn remove(source: &Path) -> anyhow::Result<()> {
+    shell::run_quietly(git("remove").arg(source))
+}
+
+fn git(action: &str) -> Command {
     let mut git = program("git");
     git.args(["worktree", action, "--force"]);
     git

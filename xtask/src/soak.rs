@@ -10,7 +10,7 @@ use clap::Args;
 
 use crate::phases::Phases;
 use crate::shell::{self, cache, program, say};
-use crate::{dist, releases, sim};
+use crate::{defects, dist, releases};
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -108,7 +108,7 @@ fn trials(release: bool) -> anyhow::Result<Vec<Trial>> {
         name: format!("sim --subject {name}"),
         arguments: format!(" --first {seed}"),
     }));
-    trials.extend(sim::defects()?.iter().map(|defect| Trial {
+    trials.extend(defects::all()?.iter().map(|defect| Trial {
         name: format!("sim --defect {}", defect.name),
         arguments: String::new(),
     }));

@@ -53,7 +53,9 @@ fn seeds_of_known_defects_have_no_violation() {
                 .find_map(|line| line.strip_prefix(key))
                 .expect(key)
         };
-        simulate(&["--subject", value("subject: "), "--seed", value("seed: ")]);
+        if !text.contains("\ntest: ") {
+            simulate(&["--subject", value("subject: "), "--seed", value("seed: ")]);
+        }
     }
 }
 
