@@ -18,6 +18,7 @@
 //! * [`torch`]: a gang of PyTorch on each kind of pool.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
+//! * [`collecting`]: the search for unused files in a large store.
 //! * [`cluster`]: real coordinators: one, three and five of them, three regions, and the web interface in a browser.
 //! * [`chaos`]: the quick form of `mesonctl chaos` beside a plain training.
 //! * [`peers`]: the same workloads on other engines.
@@ -25,6 +26,7 @@
 mod batches;
 mod chaos;
 mod cluster;
+mod collecting;
 mod data;
 mod engine;
 mod figures;
@@ -66,7 +68,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 36] = [
+const PARTS: [&str; 37] = [
     "matching",
     "offers",
     "scale",
@@ -91,6 +93,7 @@ const PARTS: [&str; 36] = [
     "torch",
     "history",
     "retention",
+    "collecting",
     "cluster",
     "memory",
     "regions",
@@ -303,6 +306,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "torch" => torch::measure(table)?,
         "history" => history::measure(table, data, options.runs)?,
         "retention" => retention::measure(table, data, options.runs)?,
+        "collecting" => collecting::measure(table, plan)?,
         "cluster" => block_on(cluster::growth::measure(table, plan))?,
         "memory" => block_on(cluster::memory::measure(table, plan, options.minutes))?,
         "regions" => block_on(cluster::regions::measure(table, plan))?,
