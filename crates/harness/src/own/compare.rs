@@ -249,7 +249,7 @@ impl Gap {
             return None;
         }
         let mut walk = Walk {
-            name,
+            name: name.to_owned(),
             ..Walk::default()
         };
         walk.add(expected, found);
@@ -274,8 +274,9 @@ impl Gap {
 
 /// Visits all parts of two values.
 #[derive(Default)]
-struct Walk<'a> {
-    name: &'a str,
+struct Walk {
+    /// That of the result, followed by that of the file which is being compared.
+    name: String,
     /// The first difference that is not between numbers. One with evidence replaces one without.
     gap: Option<Gap>,
     numbers: Numbers,
@@ -284,7 +285,7 @@ struct Walk<'a> {
     files: Option<Files>,
 }
 
-impl Walk<'_> {
+impl Walk {
     fn find(&mut self, evidence: Option<Evidence>, text: String) {
         if self
             .gap
@@ -297,10 +298,13 @@ impl Walk<'_> {
 
     fn add(&mut self, expected: &Value, found: &Value) {
         if let Some(files) = files_of(expected, found) {
+            let outer = self.name.len();
+            self.name += &files[0][files[0].rfind('/').unwrap_or(0)..];
             if expected[CONTENT] != found[CONTENT] {
                 self.files.get_or_insert(files);
             }
-            return self.add(&expected[CONTENT], &found[CONTENT]);
+            self.add(&expected[CONTENT], &found[CONTENT]);
+            return self.name.truncate(outer);
         }
         let (a, b) = (Stored::of(expected), Stored::of(found));
         if a.is_some() || b.is_some() {
@@ -360,7 +364,7 @@ impl Walk<'_> {
             _ if is_equal => {}
             (Some(Stored::Text(expected)), Some(Stored::Text(found))) => {
                 match stored::text_difference(&expected, &found) {
-                    Some((lines, text)) if stored::may_be_log(self.name, lines) => {
+                    Some((lines, text)) if stored::may_be_log(&self.name, lines) => {
                         self.find(
                             None,
                             format!("{text}, which may be a message of the restart"),

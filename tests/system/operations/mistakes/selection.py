@@ -23,7 +23,8 @@ def fit(mistake: str) -> dict:
     state = load(folder, mistake)
     history = folder / "history.csv"
     # The rows after the checkpoint are written again.
-    rows = history.read_text().splitlines(keepends=True)[: state["epoch"]] if history.exists() else []
+    rows = history.read_text().splitlines(keepends=True) if history.exists() else []
+    rows = [it for it in rows if int(it.split(",")[0]) <= state["epoch"]]
     history.write_text("".join({"overwritten": [], "doubled-rows": rows + rows[-1:]}.get(mistake, rows)))
     if mistake != "unset":
         loss = state.get("loss")
