@@ -14,6 +14,7 @@ use futures::{StreamExt, TryStreamExt};
 use meson_artifacts::{BlobStore, Catalog, Collector, Digest, Error, Fact, Store, Stores};
 use meson_tests::amount;
 use tempfile::TempDir;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::collecting::{LARGE, list_of, two_stores};
@@ -29,6 +30,10 @@ struct World {
     shards: Mutex<[BTreeMap<String, Digest>; SHARDS]>,
     /// The holders whose reference moves to the first shard when a collector has read that shard.
     moving: Mutex<Vec<String>>,
+    /// Pieces that only released checkpoints have had, the latest last.
+    released: Mutex<Vec<String>>,
+    /// Wakes the uploads that aim at the moment after a collector has read the last shard.
+    after_read: Notify,
     random: AtomicU64,
     freed: AtomicU64,
     is_over: AtomicBool,
@@ -47,6 +52,9 @@ impl Catalog for World {
             for name in self.moving.lock().unwrap().extract_if(.., |_| shard == 0) {
                 let moved = shards[1].remove(&name);
                 shards[0].extend(moved.map(|it| (name, it)));
+            }
+            if shard == SHARDS - 1 {
+                self.after_read.notify_waiters();
             }
             Ok(page)
         };
@@ -176,6 +184,26 @@ impl World {
                 }
                 _ => self.hold(1, holder, digest, &["eu"], 3 * short).await,
             }
+            self.released.lock().unwrap().push(pieces[0].clone());
+        }
+    }
+
+    /// Commits files that share a piece with a released checkpoint, at the moments in which a collector deletes.
+    async fn reuse_pieces(&self, name: u64) {
+        let (store, mut number) = (&self.stores.of("eu").blobs, 0);
+        while self.goes_on() {
+            number += 1;
+            let own = format!("file {number} of step {name}");
+            store.put_bytes(own.clone().into()).await.unwrap();
+            let _ = timeout(Duration::from_secs(1), self.after_read.notified()).await;
+            let old = {
+                let released = self.released.lock().unwrap();
+                released.iter().rev().nth(self.below(60) as usize).cloned()
+            };
+            let Some(old) = old else { continue };
+            let digest = self.upload(store, &[own.clone(), old]).await;
+            self.hold(0, own, digest, &["eu"], Duration::from_millis(200))
+                .await;
         }
     }
 
@@ -242,6 +270,8 @@ async fn no_file_with_a_reference_is_ever_lost() {
         folder,
         shards: Mutex::default(),
         moving: Mutex::default(),
+        released: Mutex::default(),
+        after_read: Notify::new(),
         random: AtomicU64::new(0),
         freed: AtomicU64::new(0),
         is_over: AtomicBool::new(false),
@@ -257,6 +287,7 @@ async fn no_file_with_a_reference_is_ever_lost() {
     tokio::join!(
         join_all((0..16).map(|it| world.train(it))),
         join_all((0..4).map(|it| world.upload_again(it))),
+        join_all((0..12).map(|it| world.reuse_pieces(it))),
         join_all(world.stores.all().iter().map(|it| world.collect(it))),
         end
     );
