@@ -11,9 +11,10 @@
 //! label yet, it is younger than its active run, and it has not been idle for long.
 //!
 //! * `spill`: groups items by their digests on disk. `survey`: joins the objects with the references. `usage`: sums them up.
-//! * `labels`: the checkpoints. `batch`: the deletion.
+//! * `labels`: which blobs are checkpoints. `checkpoints`: the replaced ones. `batch`: the deletion.
 
 mod batch;
+mod checkpoints;
 mod labels;
 mod spill;
 mod survey;
@@ -27,7 +28,8 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 
 use self::batch::{Batch, Garbage};
-pub use self::labels::{Replaced, Saver};
+pub use self::checkpoints::Replaced;
+pub use self::labels::Saver;
 pub use self::spill::Spill;
 use self::survey::{Blob, Survey};
 pub use self::usage::{Usage, usage};

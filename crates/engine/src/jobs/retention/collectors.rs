@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::future::{join_all, join3};
-use meson_artifacts::{Collector, Freed, Replaced, Store, Stores};
+use meson_artifacts::{Collector, Replaced, Store, Stores};
 use meson_consensus::{Shard, ShardId};
 use meson_core::definition::Replication;
 use meson_core::ids::TaskId;
@@ -15,7 +15,7 @@ use meson_protocol::api::Group;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::{Shards, failed, time};
-use super::freeing::require_announcements;
+use super::freeing::{report, require_announcements};
 use super::ownership::is_own;
 use super::{SearchTimer, earliest_now};
 use crate::foundation::error::EngineError;
@@ -43,13 +43,6 @@ pub(super) async fn run((node, stores): (Node, Stores)) {
         join3(checkpoints, blobs, keeper.withdraw_abandoned()).await
     };
     join_all(Vec::from_iter(stores.all().iter().map(serve))).await;
-}
-
-pub(super) fn report(node: &Node, event: &str, Freed { objects, bytes }: Freed) {
-    if objects > 0 {
-        node.metrics().blobs_deleted.inc_by(objects);
-        tracing::info!(blobs = objects, bytes, "{event}");
-    }
 }
 
 /// Returns the shard whose leader collects in a region. A regional one keeps its leader when the region is cut off.

@@ -10,7 +10,6 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::{StoreFreed, StoreHolder, StoreUsage};
 
 use super::catalog::{SEARCH, Shards, failed};
-use super::collectors::report;
 use super::ownership::own_stores;
 use super::search;
 use crate::foundation::error::EngineError;
@@ -48,6 +47,13 @@ pub(super) async fn require_announcements(node: &Node) -> Result<(), EngineError
         require(shard, ClusterVersion::CHECKPOINT_RETENTION).await?;
     }
     Ok(())
+}
+
+pub(super) fn report(node: &Node, event: &str, Freed { objects, bytes }: Freed) {
+    if objects > 0 {
+        node.metrics().blobs_deleted.inc_by(objects);
+        tracing::info!(blobs = objects, bytes, "{event}");
+    }
 }
 
 /// Returns all stores, and those that this cluster owns.
