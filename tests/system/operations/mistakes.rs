@@ -149,7 +149,7 @@ fn mistakes_of_public_trainings_are_named_with_their_cause() {
         [
             "doubled-rows",
             "result_differs",
-            "line 2 is \"1,1.98\"",
+            "line 13 is \"12,1.32\"",
             "appends them again",
         ],
         [

@@ -172,7 +172,11 @@ impl Comparison {
             return self.unclear.push(Unclear { title, name, why });
         };
         let gap = match found {
-            Some(found) => Gap::of(name, expected, found),
+            Some(found) => Gap::of(
+                &(name.to_owned() + files.map_or("", ending)),
+                expected,
+                found,
+            ),
             None => Some(Gap::new(
                 Some(Evidence::Missing),
                 "it is missing".to_owned(),
@@ -223,6 +227,11 @@ impl Comparison {
 fn files_of(expected: &Value, found: &Value) -> Option<Files> {
     let path = |it: &Value| Some(it.get(PATH)?.as_str()?.to_owned());
     Some([path(expected)?, path(found)?])
+}
+
+/// Returns the name of the file, after a slash.
+fn ending([path, _]: &Files) -> &str {
+    &path[path.rfind('/').unwrap_or(0)..]
 }
 
 /// How two values differ.
@@ -299,7 +308,7 @@ impl Walk {
     fn add(&mut self, expected: &Value, found: &Value) {
         if let Some(files) = files_of(expected, found) {
             let outer = self.name.len();
-            self.name += &files[0][files[0].rfind('/').unwrap_or(0)..];
+            self.name += ending(&files);
             if expected[CONTENT] != found[CONTENT] {
                 self.files.get_or_insert(files);
             }

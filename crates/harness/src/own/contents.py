@@ -1,7 +1,9 @@
-"""Prints the content of a pickle, a zip file, or a file of PyTorch, numpy or safetensors as JSON. Runs none of its code.
+"""Prints the content of a pickle, a zip file, or a file of PyTorch, numpy or safetensors as JSON.
 
+It runs none of their code.
 Equal objects can have different pickles, for example after a checkpoint was loaded. Zip files contain times.
-The arguments are the file, and a folder for the numbers of arrays. `stored.rs` has the forms of arrays and of unknown bytes.
+The arguments are the file, and a folder for the numbers of arrays.
+`stored.rs` has the forms of arrays and of unknown bytes.
 """
 
 from __future__ import annotations
