@@ -73,10 +73,10 @@ impl BlobStore {
 
 /// The most needed kind of list that names a piece.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Listed {
-    ByReplacedCheckpoint,
-    ByUnusedBlob,
-    ByUsedBlob,
+pub(super) enum Lister {
+    ReplacedCheckpoint,
+    UnusedBlob,
+    UsedBlob,
 }
 
 /// All that is known about one digest.
@@ -89,7 +89,7 @@ pub(super) struct Blob {
     pub(super) is_referenced: bool,
     pub(super) is_bundle: bool,
     pub(super) idle_since: Option<SystemTime>,
-    pub(super) listed: Option<Listed>,
+    pub(super) listed: Option<Lister>,
     /// Also those of the lists that name it.
     pub(super) holders: BTreeSet<Holder>,
 }
@@ -113,7 +113,7 @@ impl Blob {
     }
 
     pub(super) fn is_used(&self) -> bool {
-        self.is_referenced || self.listed == Some(Listed::ByUsedBlob)
+        self.is_referenced || self.listed == Some(Lister::UsedBlob)
     }
 
     /// Returns whether a label was written after the last upload of its object.
@@ -160,7 +160,7 @@ pub(super) struct Survey {
     pub(super) times: Vec<SystemTime>,
     items: Spill<Item>,
     /// For each piece of each list.
-    pieces: Spill<(Listed, BTreeSet<Holder>)>,
+    pieces: Spill<(Lister, BTreeSet<Holder>)>,
     parts: RangeInclusive<u8>,
 }
 
@@ -232,9 +232,9 @@ impl Survey {
     async fn add_pieces(&mut self, part: u8) -> Result<(), Error> {
         for blob in self.read(part).await?.into_values() {
             let listed = match () {
-                () if blob.is_referenced => Listed::ByUsedBlob,
-                () if blob.is_checkpoint() => Listed::ByReplacedCheckpoint,
-                () => Listed::ByUnusedBlob,
+                () if blob.is_referenced => Lister::UsedBlob,
+                () if blob.is_checkpoint() => Lister::ReplacedCheckpoint,
+                () => Lister::UnusedBlob,
             };
             let pieces =
                 BTreeSet::from_iter(blob.objects.iter().flat_map(|it| it.pieces.iter().copied()));
@@ -277,7 +277,7 @@ impl Survey {
             return Ok(None);
         };
         let mut blobs = self.read(part).await?;
-        let add = |digest, (listed, holders): (Listed, BTreeSet<Holder>)| {
+        let add = |digest, (listed, holders): (Lister, BTreeSet<Holder>)| {
             if let Some(blob) = blobs.get_mut(&digest) {
                 blob.listed = blob.listed.max(Some(listed));
                 blob.hold(holders);

@@ -7,7 +7,7 @@ use std::path::Path;
 use futures::TryStreamExt;
 
 use super::spill::Spill;
-use super::survey::{Listed, Survey};
+use super::survey::{Lister, Survey};
 use super::{Catalog, Holder};
 use crate::backend::Object;
 use crate::digest::Digest;
@@ -50,7 +50,7 @@ pub async fn usage(
             let bytes = blob.bytes();
             *match blob.listed {
                 _ if blob.is_used() => &mut usage.used,
-                Some(Listed::ByReplacedCheckpoint) => &mut usage.replaced_checkpoints,
+                Some(Lister::ReplacedCheckpoint) => &mut usage.replaced_checkpoints,
                 None if blob.is_checkpoint() => &mut usage.replaced_checkpoints,
                 _ => &mut usage.unused,
             } += bytes;

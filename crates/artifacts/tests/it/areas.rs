@@ -34,7 +34,7 @@ pub(crate) async fn check(store: &BlobStore) {
     assert_eq!(listed.len(), 3);
     let newest = listed.iter().map(|it| it.modified).max().unwrap();
     let later = newest + std::time::Duration::from_secs(1);
-    assert!(crate::common::delete_unchanged(&store, &digest, later).await);
+    assert!(crate::common::delete_unchanged(store, &digest, later).await);
     assert!(!finds("a", "b").await);
 }
 

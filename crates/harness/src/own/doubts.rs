@@ -156,7 +156,7 @@ fn ignoring(results: &[&Unclear], condition: &str) -> String {
     let options = String::from_iter(names.iter().take(MOST_IGNORED).map(option));
     match names.len() {
         0 => String::new(),
-        ..=MOST_IGNORED => format!("\n{condition}, add{options}"),
+        1..=MOST_IGNORED => format!("\n{condition}, add{options}"),
         all => format!(
             "\n{condition}, add{options}; {} more follow",
             all - MOST_IGNORED

@@ -26,6 +26,9 @@ const PAGE_BYTES: usize = 4 << 20;
 /// Shards that are read at a time. Their leaders may be in other regions.
 const PARALLEL: usize = 4;
 
+/// A page, and the first key of the one after it.
+type NextPage<'a, T> = BoxFuture<'a, Result<(T, Option<Bytes>), EngineError>>;
+
 shard_call! {
     /// Stores since when definitions, bundles and blobs have no reference.
     pub(crate) struct MarkIdle {
@@ -148,14 +151,10 @@ impl Shards {
         self.node.shard_of(&ShardKey::bundle(&digest.to_string()))
     }
 
-    /// Returns the pages of all shards. `read` also returns the first key of the next page.
+    /// Returns the pages of all shards.
     fn pages<T: Send + 'static>(
         &self,
-        read: for<'a> fn(
-            &'a Self,
-            &'a Shard,
-            Option<Bytes>,
-        ) -> BoxFuture<'a, Result<(T, Option<Bytes>), EngineError>>,
+        read: for<'a> fn(&'a Self, &'a Shard, Option<Bytes>) -> NextPage<'a, T>,
     ) -> BoxStream<'_, Result<T, EngineError>> {
         let shards = self
             .only
