@@ -35,12 +35,11 @@ impl Broker {
             return None;
         }
         let mut payload = TaskPayload::decode(payload).ok()?;
-        let env = &mut payload.spec.env;
-        // A warm process would start again for each new share.
-        if payload.spec.options.warm {
+        // Each share needs another warm process, so there are only two.
+        if payload.spec.options.warm && (wanted > own.0 || !task.path.0.is_empty()) {
             return None;
         }
-        env.insert(
+        payload.spec.env.insert(
             THREADS.to_owned(),
             ResolvedText(vec![Piece::Text(least.to_string())]),
         );

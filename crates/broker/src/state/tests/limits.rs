@@ -279,3 +279,30 @@ fn steps_without_cpus_divide_the_idle_cores() {
         assert_eq!(threads, expected.map(|it| Piece::Text(it.to_owned())));
     }
 }
+
+#[test]
+fn warm_step_gets_the_cores_only_if_it_is_alone() {
+    let mut payload = TaskPayload::decode(&payload()).unwrap();
+    payload.spec.options.warm = true;
+    for (ids, has_share) in [
+        (&["run-1.a.1"][..], true),
+        (&["run-1.a.1", "run-1.b.1"], false),
+        (&["run-1.a.0.1"], false),
+    ] {
+        let mut world = World::with(|it| it.machine_cpus = Some(MilliCpus(8000)));
+        for id in ids {
+            world.input(Input::Enqueue {
+                task: id.parse().unwrap(),
+                shape: Shape {
+                    resources: Resources::DEFAULT,
+                    ..Shape::default()
+                },
+                owner: "ada".to_owned(),
+                deadline: None,
+            });
+        }
+        let first = placed(&world.report("a", 8)).remove(0);
+        let changed = (world.broker).with_threads(&first, &payload.encode().unwrap());
+        assert_eq!(changed.is_some(), has_share, "{ids:?}");
+    }
+}
