@@ -23,8 +23,11 @@ use tracing_subscriber::{EnvFilter, fmt::format::Writer, fmt::time::FormatTime};
 
 /// Simulations of tasks take milliseconds, so a process runs many of them.
 const TASKS_AT_ONCE: u64 = 200;
-/// Limits of a process that simulates, in seconds and bytes. Only an endless loop reaches them.
-const LIMITS: [(Resource, u64); 2] = [(Resource::Cpu, 1_800), (Resource::Data, 4 << 30)];
+/// Limits of a process that simulates. Only an endless loop reaches them.
+const MAX_SECONDS: u64 = 1_800;
+const MAX_BYTES: u64 = 4 << 30;
+/// Each of 50 coordinators reserves stacks and buffers, of which it uses little.
+const MAX_BYTES_OF_SCALE: u64 = 16 << 30;
 /// The stack of the thread that simulates.
 const STACK: usize = 64 << 20;
 
@@ -102,7 +105,11 @@ fn main() -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if arguments.seed.is_some() {
-        for (resource, limit) in LIMITS {
+        let bytes = match arguments.subject {
+            Some(Subject::Scale) | None => MAX_BYTES_OF_SCALE,
+            Some(_) => MAX_BYTES,
+        };
+        for (resource, limit) in [(Resource::Cpu, MAX_SECONDS), (Resource::Data, bytes)] {
             let (current, maximum) = (Some(limit), Some(limit));
             // Fails only if a lower limit exists.
             let _ = setrlimit(resource, Rlimit { current, maximum });

@@ -21,7 +21,6 @@ use meson_protocol::token::ClusterSecret;
 use tokio::{runtime::Handle, sync::mpsc, task::spawn_local, time::sleep};
 
 use super::{
-    client::FOUNDERS,
     node::{Link, Request, Services, Start, options},
     pool::{Cluster, SimulatedPool},
     world::EPOCH,
@@ -73,13 +72,15 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
         own,
         directory,
     } = (*start.link).clone();
-    let options = options(start, SHARDS);
+    let mut options = options(start, SHARDS);
+    let founded = found(start, &mut options);
+    let joins = start.node > directory.lock().founders;
     let newcomer = Newcomer {
         node: NodeId::new(start.node),
         data: &start.data,
         pinned: &start.data,
         members: &options.members,
-        joins: start.node > FOUNDERS,
+        joins,
         peers: &*start.link,
     };
     let (start_mode, incarnation) = newcomer.decide(drop).await?;
@@ -95,8 +96,9 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
         200
     };
     let stored = Topology::read(&start.data)?;
+    let first_shards = options.shards;
     let mut options = Options {
-        shards: stored.as_ref().map_or(SHARDS, Topology::shards_to_open),
+        shards: (stored.as_ref()).map_or(first_shards, Topology::shards_to_open),
         start_mode,
         incarnation,
         snapshots: SnapshotPolicy {
@@ -109,7 +111,7 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
     options.shards = ConsensusNode::add_shards(start.shards(), &options)?;
     options
         .voters
-        .extend((SHARDS..options.shards).map(|it| (ShardId::new(it), [].into())));
+        .extend((first_shards..options.shards).map(|it| (ShardId::new(it), [].into())));
     let opened = ConsensusNode::open(start.shards(), options, Arc::new(start.release)).await;
     let consensus = opened?;
     started(start.node, check_data(&consensus, &start.data));
@@ -133,19 +135,7 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
     let mut options = EngineOptions::new(clock, start.seed, secret);
     options.spawners = vec![Arc::new(Thread::current())];
     options.region = start.region(start.node).to_owned();
-    let groups = if directory.lock().is_regional {
-        // The broker is in the regional group.
-        [Replication::Global, Replication::Regional]
-            .map(|it| Group::new("", it, 1))
-            .to_vec()
-    } else if options.region.is_empty() {
-        vec![Group::new("", Replication::Global, SHARDS)]
-    } else {
-        ["eu", "us"]
-            .map(|it| Group::new(it, Replication::Global, SHARDS / 2))
-            .to_vec()
-    };
-    options.topology = stored.or_else(|| Layout::new(groups).ok().map(Topology::of));
+    options.topology = stored.or(founded);
     options.data = Some(start.data.clone());
     options.newest_version = start.release.version();
     options.peers = start.link.clone();
@@ -181,6 +171,34 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
             Err(_) => sleep(Duration::from_secs(1)).await,
         }
     }
+}
+
+/// Returns the topology of a new cluster. If the cluster has many nodes, also sets its shards in the options.
+fn found(start: &Start, options: &mut Options) -> Option<Topology> {
+    let (spread, is_regional) = {
+        let nodes = start.link.directory.lock();
+        (nodes.spread, nodes.is_regional)
+    };
+    if let Some(spread) = spread {
+        let layout = started(start.node, Layout::new(spread.groups()));
+        options.shards = layout.shards();
+        let topology;
+        (topology, options.voters) = Topology::found(layout, &options.members);
+        return Some(topology);
+    }
+    let groups = if is_regional {
+        // The broker is in the regional group.
+        [Replication::Global, Replication::Regional]
+            .map(|it| Group::new("", it, 1))
+            .to_vec()
+    } else if start.far.is_none() {
+        vec![Group::new("", Replication::Global, SHARDS)]
+    } else {
+        ["eu", "us"]
+            .map(|it| Group::new(it, Replication::Global, SHARDS / 2))
+            .to_vec()
+    };
+    Layout::new(groups).ok().map(Topology::of)
 }
 
 /// Panics if a node cannot start, which is a violation.

@@ -2,7 +2,7 @@
 //!
 //! Nodes 1 and 2 are the region. Node 3 leads the first shard, and no call reaches that leader while the runs work.
 
-use std::{cell::RefCell, rc::Rc, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -44,16 +44,16 @@ const CALLS_OF_RUNS: [&str; 9] = [
     "Secrets",
 ];
 const POLL: Duration = Duration::from_millis(100);
-/// Milliseconds for each part of the check.
-const LIMIT: u64 = 90_000;
 
 /// Needs a cluster without faults.
 pub(super) fn check(world: &mut World) -> Result<()> {
     (1..FOUNDERS).for_each(|node| world.drain(node, true));
-    play(world, prepare).context("cannot prepare the regional runs")?;
+    world
+        .play(prepare)
+        .context("cannot prepare the regional runs")?;
     world.note("no call reaches the leader of the first shard");
     world.directory.lock().far_calls = Some(Vec::new());
-    let ended = play(world, run_twice);
+    let ended = world.play(run_twice);
     let mut calls = world.directory.lock().far_calls.take().unwrap_or_default();
     calls.retain(|it| CALLS_OF_RUNS.contains(&it.as_str()));
     let count = calls.len();
@@ -67,28 +67,9 @@ pub(super) fn check(world: &mut World) -> Result<()> {
     // The next leader must find the records.
     let restarts = (1..FOUNDERS).map(|node| (node, Request::Restart));
     world.directory.lock().requests.extend(restarts);
-    play(world, find_artifacts).context("the artifacts of a regional run are not listed")
-}
-
-/// Replaces the clients, and lets time pass until the new one has ended.
-fn play<F>(world: &mut World, part: fn(Client) -> F) -> Result<()>
-where
-    F: Future<Output = Result<()>> + 'static,
-{
-    let ended: Rc<RefCell<Option<Result<()>>>> = Rc::default();
-    let slot = Rc::clone(&ended);
-    world.add_clients(move |client, _| async move {
-        let result = part(client).await;
-        *slot.borrow_mut() = Some(result);
-    })?;
-    let limit = world.now + LIMIT;
-    loop {
-        world.pass(100)?;
-        if let Some(result) = ended.take() {
-            return result;
-        }
-        ensure!(world.now < limit, "no result after {LIMIT} ms");
-    }
+    world
+        .play(find_artifacts)
+        .context("the artifacts of a regional run are not listed")
 }
 
 /// Sends a request to a node of the region.

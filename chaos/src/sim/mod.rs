@@ -15,6 +15,7 @@
 //! * `automation`: whole coordinators with the automation of several owners.
 //! * `client`: requests to coordinators. `operator`: upgrades and changes of members and shapes.
 //! * `independence`: regional runs without the first group.
+//! * `scale`: up to 50 coordinators. `spread`: their regions.
 //! * `turnover`: changes of members and erasures for `ledger`.
 //! * `steps`: the processes of steps. `targets`: the receivers of notifications.
 //! * `wire`: messages between processes, with delays, cuts and broken connections.
@@ -32,6 +33,8 @@ mod node;
 mod operator;
 mod pool;
 mod runs;
+mod scale;
+mod spread;
 mod steps;
 mod targets;
 mod tasks;
@@ -82,10 +85,12 @@ pub enum Subject {
     Repairs,
     /// Three coordinators with the games of [`crate::combinations`].
     Combinations,
+    /// Three, nine or 50 coordinators in up to ten regions.
+    Scale,
 }
 
 impl Subject {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Tasks,
         Self::Consensus,
         Self::Cluster,
@@ -95,6 +100,7 @@ impl Subject {
         Self::Shapes,
         Self::Repairs,
         Self::Combinations,
+        Self::Scale,
     ];
 
     /// Returns the name on the command line.
@@ -110,6 +116,7 @@ impl Subject {
             Self::Shapes => "shapes",
             Self::Repairs => "repairs",
             Self::Combinations => "combinations",
+            Self::Scale => "scale",
         }
     }
 }
@@ -209,6 +216,7 @@ pub fn simulate(subject: Subject, seed: u64) -> Report {
         Subject::Training => automation::run_trainings(seed),
         Subject::Repairs => runs::run_repairs(seed),
         Subject::Regions => runs::run_regions(seed),
+        Subject::Scale => scale::run(seed),
     }
 }
 

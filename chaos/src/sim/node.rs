@@ -21,6 +21,7 @@ use serde::{Deserialize, de::IgnoredAny};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
+    spread::Spread,
     wire::{Place, Process, Reply, Wire, answered},
     witness::Witness,
 };
@@ -51,6 +52,9 @@ impl Start {
 
     /// Returns the region of a node. Empty: the cluster has only one.
     pub(super) fn region(&self, node: u64) -> &'static str {
+        if let Some(spread) = self.link.directory.lock().spread {
+            return spread.region(node);
+        }
         match self.far {
             None => "",
             Some(far) if far == node => "us",
@@ -101,6 +105,8 @@ pub(super) struct Nodes {
     pub(super) standby: BTreeMap<u64, Bytes>,
     /// Whether the second shard has replicas on nodes 1 and 2 only.
     pub(super) is_regional: bool,
+    /// `None`: the cluster has two shards.
+    pub(super) spread: Option<Spread>,
     /// `Some`: calls to the leader of the first shard are lost. It has their names.
     pub(super) far_calls: Option<Vec<String>>,
     /// Whether each loop counts as large.
@@ -216,12 +222,13 @@ pub(super) fn member(node: u64, region: &str) -> Member {
 
 /// Returns the options of a node that starts a cluster with all of its first members.
 pub(super) fn options(start: &Start, shards: u16) -> Options {
-    let mut nodes = start.link.directory.lock();
-    let founders = nodes.founders;
-    let regional = (ShardId::new(1), [1, 2].map(NodeId::new).into());
+    let founders = start.link.directory.lock().founders;
     let member = |node| (NodeId::new(node), member(node, start.region(node)));
+    let members = (1..=founders).map(member).collect();
+    let mut nodes = start.link.directory.lock();
+    let regional = (ShardId::new(1), [1, 2].map(NodeId::new).into());
     Options {
-        members: (1..=founders).map(member).collect(),
+        members,
         timing: Timing {
             heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(300),

@@ -364,7 +364,7 @@ pub(super) fn simulate_coordinators(
 }
 
 /// Reads the present state of all replicas.
-fn replicas(world: &World) -> Result<Vec<Replica>> {
+pub(super) fn replicas(world: &World) -> Result<Vec<Replica>> {
     // An engine locks the directory to find its connections.
     let (running, task, is_regional) = {
         let nodes = world.directory.lock();

@@ -76,6 +76,13 @@ struct Connection {
     end: Act,
 }
 
+/// What a node has sent to other nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Traffic {
+    pub(super) messages: u64,
+    pub(super) bytes: u64,
+}
+
 struct State {
     /// Milliseconds since the start of the simulation.
     now: u64,
@@ -95,6 +102,8 @@ struct State {
     cuts: BTreeMap<(Place, Place), u64>,
     /// A hash of everything that was sent. Two runs with the same seed have the same.
     digest: DefaultHasher,
+    /// By sender.
+    traffic: BTreeMap<u64, Traffic>,
 }
 
 /// The network. Clones share it.
@@ -119,6 +128,7 @@ impl Wire {
             restarted: false,
             cuts: BTreeMap::new(),
             digest: DefaultHasher::new(),
+            traffic: BTreeMap::new(),
         })))
     }
 
@@ -132,6 +142,10 @@ impl Wire {
 
     pub(super) fn digest(&self) -> u64 {
         self.lock().digest.finish()
+    }
+
+    pub(super) fn traffic(&self) -> BTreeMap<u64, Traffic> {
+        self.lock().traffic.clone()
     }
 
     /// Starts a process at a place.
@@ -296,6 +310,11 @@ impl Wire {
         }
         state.next += 1;
         (from, to, bytes, arrives).hash(&mut state.digest);
+        if let (Place::Node(node), Place::Node(_)) = (from.place, to.place) {
+            let traffic = state.traffic.entry(node).or_default();
+            traffic.messages += 1;
+            traffic.bytes += bytes as u64;
+        }
         let message = Message {
             from,
             to,

@@ -98,6 +98,12 @@ fn changes_of_the_shape_keep_all_promises() {
     simulate(&["--subject", "shapes", "--first", "2", "--seeds", "1"]);
 }
 
+/// Seed 2 has nine nodes, and seed 25 has 50.
+#[test]
+fn work_of_a_node_does_not_grow_with_the_regions() {
+    simulate(&["--subject", "scale", "--seed", amount("2", "25")]);
+}
+
 /// Seed 1 ends with lost commits.
 #[test]
 fn nodes_with_bad_disks_are_repaired() {

@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use futures::future::LocalBoxFuture;
+use futures::future::{FutureExt, LocalBoxFuture};
 use meson_consensus::{ConsensusNode, Leadership, Term};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tempfile::TempDir;
@@ -39,11 +39,13 @@ const TICK: u64 = 2;
 /// The time of all clocks when a simulation starts, in milliseconds since 1970.
 pub(super) const EPOCH: u64 = 1_795_449_600_000;
 /// Additional milliseconds for a message to another region.
-const FAR: u64 = 40;
+pub(super) const FAR: u64 = 40;
 /// Milliseconds between two checks of the nodes.
 const CHECK: u64 = 10;
 /// The most milliseconds until an election begins after the loss of a leader.
 const ELECTION: u64 = 3_000;
+/// The most milliseconds for [`World::play`].
+const PLAY: u64 = 90_000;
 /// In memory, because the simulation itself decides which writes a power loss destroys.
 const MEMORY: &str = "/dev/shm";
 
@@ -242,6 +244,24 @@ impl World {
         Ok(())
     }
 
+    /// Replaces the clients, and lets time pass until the new one has ended.
+    pub(super) fn play<T: 'static, F: Future<Output = Result<T>> + 'static>(
+        &mut self,
+        part: impl FnOnce(Client) -> F,
+    ) -> Result<T> {
+        let ended: Rc<RefCell<Option<Result<T>>>> = Rc::default();
+        let slot = Rc::clone(&ended);
+        self.add_clients(|client, _| part(client).map(move |it| *slot.borrow_mut() = Some(it)))?;
+        let limit = self.now + PLAY;
+        loop {
+            self.pass(100)?;
+            if let Some(result) = ended.take() {
+                return result;
+            }
+            ensure!(self.now < limit, "no result after {PLAY} ms");
+        }
+    }
+
     /// Lets all processes run for a moment.
     pub(super) fn step(&mut self) {
         self.wire.tick(self.now);
@@ -392,7 +412,7 @@ impl World {
     }
 
     /// Kills nodes within a step. Their messages of this step do not arrive, and any part of its writes is on disk.
-    fn kill(&mut self, nodes: &[u64], power_loss: Option<PowerLoss>) -> Result<()> {
+    pub(super) fn kill(&mut self, nodes: &[u64], power_loss: Option<PowerLoss>) -> Result<()> {
         let synced = |node: &u64| {
             let data = &self.nodes.get(node)?.data;
             fs::read(tracker(&shards(data))).ok()
@@ -484,7 +504,7 @@ impl World {
     }
 
     /// Ends all faults.
-    fn heal(&mut self) -> Result<()> {
+    pub(super) fn heal(&mut self) -> Result<()> {
         self.stop_aiming()?;
         self.note("all faults end");
         self.wire.heal();
