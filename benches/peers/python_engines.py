@@ -43,6 +43,10 @@ def plain() -> Iterator[Run]:
 
 
 def in_fork(function: Any, number: int) -> Any:
+    if function is python_work.fit:
+        # The forks share the import, as those of Meson do.
+        importlib.import_module("sklearn.datasets")
+        importlib.import_module("sklearn.svm")
     source, sink = os.pipe()
     if (child := os.fork()) == 0:
         os.write(sink, pickle.dumps(function(number)))
@@ -162,7 +166,7 @@ def main() -> None:
         # Ray and Dask set variables, which steps would inherit.
         with mock.patch.dict(os.environ), engines[engine]() as run:
             for work in [name for name in works if name in sys.argv] or works:
-                if engine == "plain forks" and work != "1,000 functions":
+                if engine == "plain forks" and work not in ("1,000 functions", "100 fits"):
                     continue
                 start = time.perf_counter()
                 results = run(*works[work])

@@ -18,14 +18,16 @@ use crate::figures::{Table, quantile};
 const LIMITS: [&str; 2] = ["plain forks", "ideal"];
 
 /// The ratios that have a goal or a limit: the work, a way to run it on Meson, the other side, and the goal.
-const RATIOS: [(&str, &str, &str, &str); 12] = [
+const RATIOS: [(&str, &str, &str, &str); 14] = [
     ("12 SVDs", "Meson", "plain processes", "1.15"),
-    ("100 fits", "Meson", "plain processes", "1.15"),
+    ("100 fits", "Meson", "plain processes", "1.1"),
+    ("100 fits", "Meson", "plain forks", "1.05"),
     ("100 fits", "Meson", "Dask", "below 1"),
     ("100 fits", "Meson, warm", "Ray", "below 1"),
     ("embeddings", "Meson", "plain processes", "1.15"),
     ("embeddings", "Meson, warm", "plain processes", "1.15"),
     ("one product", "Meson", "plain processes", "1.1"),
+    ("one product", "Meson, warm", "plain processes", "1.05"),
     ("10,000 functions", "Meson, warm", "Ray", "below 1"),
     ("1,000 functions", "Meson, warm", "Ray", "below 1"),
     ("1,000 functions", "Meson", "Dask", "below 1"),
