@@ -24,6 +24,7 @@ pub(super) type Curve = BTreeMap<i64, f64>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Left {
     pub(super) has_succeeded: bool,
+    pub(super) has_failed: bool,
     /// An object.
     pub(super) outputs: Value,
     pub(super) curves: BTreeMap<String, Curve>,
@@ -47,6 +48,7 @@ pub(super) async fn read(asker: &Asker<'_>, run: &RunView) -> Result<Results> {
                     pool: &Option<String>,
                     at: &Option<String>| Left {
             has_succeeded: state == "succeeded",
+            has_failed: state == "failed",
             outputs: Value::Object(outputs.clone().into_iter().collect()),
             curves: BTreeMap::new(),
             pool: pool.clone(),

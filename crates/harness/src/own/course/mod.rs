@@ -34,6 +34,8 @@ struct Attempt {
     /// When it has reported its success, or its connection was closed.
     ended: Option<Millis>,
     has_succeeded: bool,
+    /// Whether it is the last one of a trial that has not failed.
+    is_last_of_trial: bool,
     has_state: bool,
     /// `None`: it does not resume by itself, or it commits checkpoints.
     files: Option<FileUse>,
@@ -98,6 +100,7 @@ impl Course {
             safe_at: now,
             ended: None,
             has_succeeded: false,
+            is_last_of_trial: false,
             has_state: false,
             files: (*resumes && *checkpoint == 0).then(FileUse::default),
             timer: None,

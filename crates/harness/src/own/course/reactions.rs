@@ -131,6 +131,14 @@ impl Course {
         coverage.collect()
     }
 
+    /// Notes that a trial has not failed. If its search has stopped it, it has reported no end.
+    pub(in crate::own) fn end_trial(&mut self, place: &Place) {
+        let mut all = self.attempts.values_mut();
+        if let Some(last) = all.rfind(|it| it.place == *place) {
+            last.is_last_of_trial = true;
+        }
+    }
+
     /// Returns the faults with the reactions of their steps. The steps in `starting_over` ignore their checkpoints.
     /// The kills after the checkpoints of a step are one hit.
     pub(in crate::own) fn hits(&self, starting_over: &[Place]) -> Vec<(Place, Hit)> {
@@ -166,14 +174,14 @@ impl Course {
         let goes_on = self
             .of_step(attempt)
             .last()
-            .is_some_and(|it| it.has_succeeded);
+            .is_some_and(|it| it.has_succeeded || it.is_last_of_trial);
         // A step works on after its notice.
         let end = attempt
             .ended
             .filter(|_| fault == Fault::Notice)
             .unwrap_or(at);
         let (reaction, since) = match later.next() {
-            None if attempt.has_succeeded => (Reaction::Finished, end),
+            None if goes_on => (Reaction::Finished, end),
             Some(next)
                 if goes_on && next.checkpoint > 0 && !starting_over.contains(&next.place) =>
             {

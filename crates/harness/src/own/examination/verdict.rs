@@ -90,6 +90,12 @@ impl Examination<'_> {
 
         let starting_over = self.blame_repetitions(reference, &played, habits);
         for it in &mut played {
+            if let Ending::Succeeded(results) = &it.ending {
+                let intact = results.iter().filter(|(_, left)| !left.has_failed);
+                for (place, _) in intact.filter(|(place, _)| reference.is_trial(place)) {
+                    it.course.end_trial(place);
+                }
+            }
             it.hits.extend(it.course.hits(&starting_over));
         }
         self.blame_runs(reference, &played, &all);
