@@ -64,6 +64,9 @@ pub struct Options {
     /// A shell command that compares two versions of a file. It gets their paths, and exits with 0 if they are equal, or else with 1.
     #[arg(long, value_name = "COMMAND", requires = "tested")]
     compare: Option<String>,
+    /// Approve this step whenever it waits for a decision. Can be repeated.
+    #[arg(long, value_name = "STEP[=CHOICE]", requires = "workflow")]
+    approve: Vec<String>,
     /// Kill a step after at most this many of its checkpoints.
     #[arg(long, default_value_t = 50, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     max_kills: u32,
@@ -158,6 +161,7 @@ impl Options {
                 .collect(),
             secrets: self.secret.iter().map(secret).collect::<Result<_>>()?,
             check: self.check.clone(),
+            approved: self.approve.clone(),
             ignored: self.ignore.clone(),
             compare: self.compare.clone(),
             most_kills: self.max_kills,

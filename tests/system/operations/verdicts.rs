@@ -83,6 +83,36 @@ fn report_states_the_checkpoints_that_the_limit_leaves_out() {
     }
 }
 
+#[test]
+fn approval_is_given_only_if_it_is_named() {
+    let site = with_samples("one-node.toml");
+    site.write(
+        "project/ask.star",
+        "review = approval('Go on?')\npublish = command('true')\nworkflow(name = 'ask', flow = review >> publish)",
+    );
+    let asks = "--strict --quick --workflow ask.star";
+    let printed = site.run(&format!(
+        "{CHAOS} {asks} --approve rev --workflow-limit 3 2>&1 || echo exit $?"
+    ));
+    assert!(
+        printed.contains("add --approve review") && printed.contains("exit 2"),
+        "{printed}"
+    );
+    let (code, report) = test(&site, &format!("{asks} --approve review"));
+    assert_eq!(code, 0, "{report:#}");
+}
+
+#[test]
+fn trial_that_its_search_stops_has_not_failed() {
+    let site = with_samples("one-node.toml");
+    let (code, report) = test(&site, "--strict --quick --workflow search.py");
+    let hits = report["workflows"][0]["trials"].to_string();
+    assert!(
+        code == 0 && hits.contains("\"finished\"") && !hits.contains("\"failed\""),
+        "{report:#}"
+    );
+}
+
 /// The commands are those of `examples/README.md`.
 #[test]
 fn examples_pass_a_strict_test() {

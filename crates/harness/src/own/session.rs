@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use meson_core::run::view::RunView;
+use meson_core::run::view::{RunView, StepView};
 use meson_protocol::api::{EventView, RunDetail};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -156,17 +156,38 @@ impl Session {
     }
 
     async fn ended(&self, run: &str) -> RunView {
+        let mut shown = BTreeSet::new();
         loop {
-            match self.detail(run).await {
-                Ok(it)
-                    if ["succeeded", "failed", "cancelled", "stuck"]
-                        .contains(&it.run.state.as_str()) =>
-                {
-                    return it.run;
+            if let Ok(RunDetail { run, .. }) = self.detail(run).await {
+                if ["succeeded", "failed", "cancelled", "stuck"].contains(&run.state.as_str()) {
+                    return run;
                 }
-                _ => sleep(CHECK_INTERVAL).await,
+                let open = |it: &&StepView| it.kind == "approval" && it.state == "running";
+                for step in run.steps.iter().filter(open) {
+                    if let Err(error) = self.approve(&run.id, &step.name).await
+                        && shown.insert(step.name.clone())
+                    {
+                        let text = format!("step {} waits for approval: {error:#}", step.name);
+                        self.recorder.progress(&text);
+                    }
+                }
             }
+            sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    /// Fails unless the user has allowed it, because the steps after an approval may change real data.
+    async fn approve(&self, run: &str, step: &str) -> Result<()> {
+        let arguments = self.own.approved.iter().find_map(|it| {
+            let choice = it.strip_prefix(step)?;
+            match choice.strip_prefix('=') {
+                Some(choice) => Some(vec!["approve", run, step, "--choice", choice]),
+                None => choice.is_empty().then(|| vec!["approve", run, step]),
+            }
+        });
+        let arguments = arguments
+            .with_context(|| format!("if the steps after it may run, add --approve {step}"))?;
+        self.mesonctl.run(&arguments, "").await.map(drop)
     }
 
     async fn ending(&self, run: &RunView) -> Result<Ending> {

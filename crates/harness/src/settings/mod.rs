@@ -125,6 +125,8 @@ pub struct OwnWorkflows {
     pub secrets: Vec<(String, Secret)>,
     /// A command for `sh` that must succeed after each run.
     pub check: Option<String>,
+    /// The approvals that the test gives, each as `STEP` or `STEP=CHOICE`.
+    pub approved: Vec<String>,
     /// The names of results that are not compared.
     pub ignored: Vec<String>,
     /// A command for `sh` that compares two files.
