@@ -21,7 +21,7 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
         add_objects(&blobs, std::mem::replace(&mut objects, size)..size)?;
         reset_peak_memory(pid.cast_signed());
         let began = Instant::now();
-        let freed = dev.try_json(&["store", "free", "--yes", "--timeout", "1h"])?;
+        let freed = dev.try_json(&["store", "free", "--yes", "--timeout", "3600"])?;
         let seconds = began.elapsed().as_secs_f64();
         ensure!(freed["kept_bytes"] == size, "objects were missed: {freed}");
         let peak = peak_memory(pid.cast_signed()).context("the coordinator has ended")?;
