@@ -1,12 +1,18 @@
 import { useQuery } from "@tanstack/react-query";
-import { useEffect, useState } from "react";
+import { Suspense, lazy, useEffect, useState } from "react";
+import { Button } from "../../parts/Button";
 import { Problem } from "../../parts/Problem";
-import { formatDigits } from "../../parts/amounts";
+import { formatBytes, formatDigits } from "../../parts/amounts";
 import { Folder } from "./Folder";
 import { SVG, contentOf } from "./content";
 import { SheetView } from "./sheet/SheetView";
-import type { Source } from "./source";
+import { type Source, readerOf } from "./source";
 import "./preview.css";
+
+const Notebook = lazy(() => import("../../parts/notebook/Notebook"));
+
+/** Beside other content, a larger notebook is only downloaded after a click. */
+const BRIEF_NOTEBOOK_BYTES = 8 * 2 ** 20;
 
 interface Props {
   source: Source;
@@ -14,7 +20,7 @@ interface Props {
   isBrief?: boolean;
 }
 
-/** The content, as long as it is safe and useful to show. It is always text or an image, never HTML. */
+/** The content, as long as it is safe and useful to show. Only a notebook has HTML, which is sanitized. */
 export function ContentView(props: Props) {
   return (
     <div className={props.isBrief ? "preview brief" : "preview"}>
@@ -44,6 +50,8 @@ function Shown({ source, isBrief }: Props) {
       );
     case "image":
       return <Picture blob={data.blob} name={source.name} />;
+    case "notebook":
+      return <StoredNotebook source={source} isBrief={isBrief} />;
     case "text":
       return (
         <>
@@ -58,6 +66,22 @@ function Shown({ source, isBrief }: Props) {
     default:
       return <SheetView source={source} content={data} firstRows={isBrief ? 5 : 20} />;
   }
+}
+
+function StoredNotebook({ source, isBrief }: Props) {
+  const { digest, start, bytes } = source;
+  const [isOpen, setOpen] = useState(!isBrief || bytes <= BRIEF_NOTEBOOK_BYTES);
+  if (!isOpen)
+    return (
+      <div className="bar">
+        <Button onClick={() => setOpen(true)}>Show the notebook of {formatBytes(bytes)}</Button>
+      </div>
+    );
+  return (
+    <Suspense fallback={<p className="content muted">Reading…</p>}>
+      <Notebook id={`${digest} ${start}`} bytes={bytes} read={(signal) => readerOf(source, signal)(0, bytes)} />
+    </Suspense>
+  );
 }
 
 function Picture({ blob, name }: { blob: Blob; name: string }) {

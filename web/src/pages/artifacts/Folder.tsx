@@ -31,7 +31,7 @@ export function Folder({ source, listing: { files, isCut }, children }: Props): 
       <>
         <div className="bar opened">
           {files.length > 1 && <Button onClick={() => setOpen(undefined)}>‹ All files</Button>}
-          <b className="cut grow">{file.name}</b>
+          <b className="grow">{file.name}</b>
           {file.bytes <= MAX_SAVED && (
             <Button busy={download.isPending} onClick={() => download.mutate(file)}>
               Download this file
@@ -65,7 +65,7 @@ export function Folder({ source, listing: { files, isCut }, children }: Props): 
       <ul className="files" aria-label={`Files of ${source.name}`}>
         {found.slice(0, MAX_SHOWN).map((file) => (
           <li key={file.start}>
-            <button type="button" className="link cover cut" title={file.name} onClick={() => setOpen(file)}>
+            <button type="button" className="link cover" onClick={() => setOpen(file)}>
               {file.name}
             </button>
             <span className="muted num">{formatBytes(file.bytes)}</span>

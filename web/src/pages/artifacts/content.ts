@@ -1,4 +1,5 @@
 import { queryOptions } from "@tanstack/react-query";
+import { isNotebook } from "../../parts/notebook/file";
 import { type Beginning, decodeText, decompress } from "./decodeText";
 import { type Table, findHeader } from "./findHeader";
 import { type Listing, listFolder } from "./listFolder";
@@ -15,6 +16,7 @@ export type Content =
   | { kind: "number"; value: number }
   | ({ kind: "table"; isCut: boolean } & Table)
   | { kind: "parquet" | "array" }
+  | { kind: "notebook" }
   | { kind: "text"; text: string; isCut: boolean }
   | ({ kind: "folder" } & Listing)
   | { kind: "unknown"; reason: string };
@@ -33,6 +35,7 @@ export function contentOf(source: Source) {
 async function readContent(source: Source, signal: AbortSignal): Promise<Content> {
   const read = readerOf(source, signal);
   if (source.directory) return { kind: "folder", ...(await listFolder(read)) };
+  if (isNotebook(source.name)) return { kind: "notebook" };
   const bytes = await read(0, FIRST_BYTES);
   if (/\.parquet$/i.test(source.name) || hasMark(bytes, "PAR1\x15")) return { kind: "parquet" };
   if (hasMark(bytes, "\x93NUMPY")) return { kind: "array" };

@@ -2,6 +2,7 @@ import type { ReactNode } from "react";
 import { useSearchParams } from "wouter";
 import { Card } from "../../../parts/Card";
 import { Loading } from "../../../parts/Loading";
+import { Pager } from "../../../parts/Pager";
 import { Problem } from "../../../parts/Problem";
 import { Duration } from "../../../parts/Time";
 import { formatCount } from "../../../parts/amounts";
@@ -12,7 +13,6 @@ import { useUrlValue } from "../../../parts/url";
 import { hasEnded, statusOf } from "../../loop/trials";
 import { stepNamed } from "../../step/place";
 import type { AnswerProps } from "../answer/subjects";
-import { Pager } from "./Pager";
 import { errorLine, formatArguments, formatResult } from "./format";
 import { keyOf } from "./order";
 import { type CallRow, PAGE_CALLS, useCalls } from "./useCalls";
@@ -68,6 +68,7 @@ export default function Calls({ run, definition, onOpen }: AnswerProps): ReactNo
       )}
       {data && total > PAGE_CALLS && (
         <Pager
+          label="Pages of calls"
           page={isPlaceholderData ? wanted : data.page}
           pages={Math.ceil(total / PAGE_CALLS)}
           onChange={(to) => setPage(String(to))}

@@ -1,27 +1,23 @@
 import type { ReactNode } from "react";
-import { Button } from "../../../parts/Button";
-import { formatCount } from "../../../parts/amounts";
+import { Button } from "./Button";
+import { formatCount } from "./amounts";
 
 interface Props {
+  label: string;
   /** From 1. */
   page: number;
   pages: number;
   onChange: (page: number) => void;
 }
 
-export function Pager({ page, pages, onChange }: Props): ReactNode {
-  const button = (label: string, mark: string, to: number) => (
-    <Button
-      aria-label={label}
-      title={label}
-      disabled={to === page || to < 1 || to > pages}
-      onClick={() => onChange(to)}
-    >
+export function Pager({ label, page, pages, onChange }: Props): ReactNode {
+  const button = (name: string, mark: string, to: number) => (
+    <Button aria-label={name} title={name} disabled={to === page || to < 1 || to > pages} onClick={() => onChange(to)}>
       {mark}
     </Button>
   );
   return (
-    <nav className="pager num" aria-label="Pages of calls">
+    <nav className="pager num" aria-label={label}>
       {button("First page", "«", 1)}
       {button("Previous page", "‹", page - 1)}
       <form action={(form) => onChange(Number(form.get("page")))}>
