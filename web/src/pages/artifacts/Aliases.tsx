@@ -7,6 +7,7 @@ import { useCan } from "../../api/session";
 import { Button } from "../../parts/Button";
 import { Card } from "../../parts/Card";
 import { Confirm } from "../../parts/Dialog";
+import { FileName } from "../../parts/FileName";
 import { Problem } from "../../parts/Problem";
 import { Time } from "../../parts/Time";
 import { toast } from "../../parts/Toast";
@@ -70,11 +71,10 @@ function Alias({ alias, artifact, onSelect, onAsk }: Props & { alias: AliasView;
       <button
         type="button"
         className="link ref cut"
-        title={version.id}
         aria-current={version.id === artifact.id || undefined}
         onClick={() => onSelect(version)}
       >
-        {version.id}
+        <FileName name={version.id} />
       </button>
       <span className="muted">
         set <Time at={version.at} /> <Setter by={version.by} />

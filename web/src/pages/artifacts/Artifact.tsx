@@ -4,6 +4,7 @@ import { Card } from "../../parts/Card";
 import { CopyButton } from "../../parts/CopyButton";
 import { Empty } from "../../parts/Empty";
 import { Fact } from "../../parts/Fact";
+import { FileName } from "../../parts/FileName";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { type Column, Table } from "../../parts/Table";
@@ -112,10 +113,9 @@ function Versions({ versions, selected, onSelect }: VersionsProps) {
           type="button"
           className="cover link"
           aria-current={(id === selected.id && owner === selected.owner) || undefined}
-          title={id}
           onClick={() => onSelect(choiceOf(versions, { id, digest }))}
         >
-          {id}
+          <FileName name={id} />
         </button>
       ),
     },

@@ -3,6 +3,7 @@ import { api, pages } from "../../api/client";
 import type { ArtifactView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Empty } from "../../parts/Empty";
+import { FileName } from "../../parts/FileName";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { type Column, Table, listOf } from "../../parts/Table";
@@ -21,7 +22,9 @@ const COLUMNS: Column<Group>[] = [
     head: "Artifact",
     cell: ({ newest: { name } }) => (
       <Link href={`/artifacts/${encodeURIComponent(name)}`} className="cover">
-        <b>{name}</b>
+        <b>
+          <FileName name={name} />
+        </b>
       </Link>
     ),
   },

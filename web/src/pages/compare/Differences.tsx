@@ -3,6 +3,7 @@ import { Link } from "wouter";
 import type { RunDetail } from "../../api/schema";
 import { Button } from "../../parts/Button";
 import { Card } from "../../parts/Card";
+import { FileName } from "../../parts/FileName";
 import { Json } from "../../parts/Json";
 import { StateChip } from "../../parts/StateChip";
 import { formatAbsolute } from "../../parts/Time";
@@ -63,8 +64,8 @@ export function Differences({ runs, names, onRemove }: Props) {
                 .filter((row) => row.section === section)
                 .map((row) => (
                   <tr key={`${row.kind} ${row.name}`}>
-                    <th scope="row" className="name cut" title={row.name}>
-                      {row.name}
+                    <th scope="row" className="name">
+                      <FileName name={row.name} />
                     </th>
                     {row.values.map((value, i) => (
                       <td key={i}>

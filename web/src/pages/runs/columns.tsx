@@ -1,4 +1,5 @@
 import type { CSSProperties } from "react";
+import { FileName } from "../../parts/FileName";
 import { StateChip } from "../../parts/StateChip";
 import type { Column } from "../../parts/Table";
 import { Duration, Time } from "../../parts/Time";
@@ -69,10 +70,13 @@ export function columnOf(field: Field, runs: Experiment[], sort: string, onSort:
     order,
     width: `${px}px`,
     className: `${group.toLowerCase()}-field ${isNumeric ? "number num" : ""} ${isMinor ? "hide-s" : ""}`,
-    cell: OF_RUN[id]?.cell ?? ((run) => (valueOf(run) === undefined ? "" : textOf(valueOf(run)))),
+    cell: OF_RUN[id]?.cell ?? ((run) => (valueOf(run) === undefined ? "" : cellOf(textOf(valueOf(run))))),
   };
   return { column, px, phonePx: isMinor ? 0 : px };
 }
+
+/** A text without blanks is often a path. */
+const cellOf = (text: string) => (text.length > MAX_CHARS && !text.includes(" ") ? <FileName name={text} /> : text);
 
 /** Returns the variables from which the CSS calculates the least width of the table. */
 export function widthsOf(columns: Sized[]): CSSProperties {
