@@ -1,6 +1,7 @@
 import type { ReactNode } from "react";
 import type { RunDetail } from "../../api/schema";
 import { CopyButton } from "../../parts/CopyButton";
+import { isInternalTag } from "../../parts/internals";
 
 const SHORT_COMMIT = 8;
 
@@ -21,11 +22,13 @@ export function Origin({ run }: { run: RunDetail }): ReactNode {
           <CopyButton text={commit} label="the commit" />
         </li>
       )}
-      {Object.entries(others).map(([name, value]) => (
-        <li key={name}>
-          {name} <code>{value}</code>
-        </li>
-      ))}
+      {Object.entries(others)
+        .filter(([name]) => !isInternalTag(name))
+        .map(([name, value]) => (
+          <li key={name}>
+            {name} <code>{value}</code>
+          </li>
+        ))}
     </ul>
   );
 }

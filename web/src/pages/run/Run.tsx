@@ -14,6 +14,7 @@ import { countCalls, isFunction } from "../../parts/dynamic";
 import { workflowOf } from "../../parts/ids";
 import { useKeys } from "../../parts/keys";
 import { isDone, stateOf, stepState } from "../../parts/states";
+import { loopsAround } from "../loop/loops";
 import { LoopSummary } from "../step/LoopSummary";
 import { StepView } from "../step/StepView";
 import { selectStep } from "../step/place";
@@ -66,6 +67,13 @@ export default function Run() {
       </Page>
     );
   }
+  // A graph of one box would say nothing, so the step gets the whole page.
+  const isSingle =
+    run.steps.length === 1 &&
+    definition &&
+    selected &&
+    !isFunction(selected) &&
+    loopsAround(definition, selected.name).length === 0;
   const panel = selected && definition && (
     <div key="step" ref={panelRef} className="card panel">
       <StepView
@@ -73,6 +81,7 @@ export default function Run() {
         run={run}
         definition={definition}
         step={selected}
+        isStacked={isSingle}
         hidesWhy={selected === causeOf(run) && !params.has("iteration")}
         title={<Link href={`/runs/${id}/steps/${selected.name}`}>{selected.title}</Link>}
       >
@@ -80,26 +89,31 @@ export default function Run() {
       </StepView>
     </div>
   );
-  const flow = definition && (
+  const flow = definition && !isSingle && (
     <Card key="flow" title="Flow" actions={<Legend />} className="flow-card">
       <Flow definition={definition} run={run} selected={selected?.name} />
     </Card>
   );
   const answer = definition && <Answer key="answer" run={run} definition={definition} onOpen={open} />;
+  const changes = run.state === "failed" && <Changes key="changes" run={id} definition={definition} />;
   const overview = (
     <div key="overview" className="overview">
-      {run.state === "failed" && <Changes run={id} />}
-      <Reports run={run} />
+      {!isSingle && changes}
+      {!isSingle && <Reports run={run} />}
       <Timeline run={run} />
-      <RunData run={run} />
+      {!isSingle && <RunData run={run} />}
       <Cost key={id} run={run} />
       <History run={id} />
     </div>
   );
   // This is the order for the keyboard and on phones.
-  const isPanelFirst = isLinkToStep || run.steps.some((step) => stepState(step) === "approval");
+  const isPanelFirst = (isLinkToStep && !isSingle) || run.steps.some((step) => stepState(step) === "approval");
   const parts =
-    run.state === "failed" ? [answer, panel, flow] : isPanelFirst ? [flow, panel, answer] : [answer, flow, panel];
+    run.state === "failed"
+      ? [answer, isSingle && changes, panel, flow]
+      : isPanelFirst
+        ? [flow, panel, answer]
+        : [answer, flow, panel];
   return (
     <Page
       title={name}
@@ -131,7 +145,7 @@ export default function Run() {
           {target} did not accept the notification {type}: {error}
         </p>
       ))}
-      <div className="columns">{[...parts, overview]}</div>
+      <div className={isSingle ? "single-step stack" : "columns"}>{[...parts, overview]}</div>
     </Page>
   );
 }

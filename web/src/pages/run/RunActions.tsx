@@ -29,15 +29,20 @@ export function RunActions({ run }: { run: RunDetail }) {
     keys.push({ keys: "p", label: run.paused ? "Resume the run" : "Pause the run", run: togglePause });
   useKeys(keys);
 
-  const compare = (
-    <Link href={`/compare?runs=${run.id}`} className="btn">
-      Compare
-    </Link>
+  const links = (
+    <>
+      <Link href={`/runs/${run.id}/code`} className="btn">
+        Code
+      </Link>
+      <Link href={`/compare?runs=${run.id}`} className="btn">
+        Compare
+      </Link>
+    </>
   );
-  if (!mayChange) return compare;
+  if (!mayChange) return links;
   return (
     <>
-      {compare}
+      {links}
       {isActive && (
         <Button busy={pause.isPending || resume.isPending} onClick={togglePause}>
           {run.paused ? "Resume" : "Pause"}

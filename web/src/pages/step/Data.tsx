@@ -1,11 +1,12 @@
 import { Suspense, lazy } from "react";
 import type { Step } from "../../api/schema";
+import { Folded } from "../../parts/Folded";
 import { Json } from "../../parts/Json";
 import { Problem } from "../../parts/Problem";
+import { isInherited, isInternalProgram, isInternalVariable } from "../../parts/internals";
 import { fileOf, filesIn, flatten, storedUrl } from "../../parts/values";
 import type { Execution } from "./place";
 import { useInputs } from "./useInputs";
-import { isInherited } from "./workdir";
 
 const ContentView = lazy(() => import("../artifacts/ContentView").then((module) => ({ default: module.ContentView })));
 
@@ -28,8 +29,8 @@ export function Data({ settings, execution, isCall }: { settings: Step; executio
     error,
   } = useInputs(settings, execution);
   const [ownInputs, mesonInputs] = split(inputs, isInherited);
-  const [ownEnv, mesonEnv] = split(env, (name) => name.startsWith("MESON_"));
-  const [ownProgram, mesonProgram] = split(program, (_, value) => String(value).includes(" -m meson."));
+  const [ownEnv, mesonEnv] = split(env, isInternalVariable);
+  const [ownProgram, mesonProgram] = split(program, (_, value) => isInternalProgram(String(value)));
   return (
     <div className="content data">
       <Values
@@ -52,12 +53,11 @@ export function Data({ settings, execution, isCall }: { settings: Step; executio
       <Values title="Environment" values={ownEnv} />
       <Values title="Program" values={ownProgram} />
       {Object.keys({ ...mesonInputs, ...mesonEnv, ...mesonProgram }).length > 0 && (
-        <details className="internals">
-          <summary>Internals</summary>
+        <Folded>
           <Values title="From earlier scripts" values={mesonInputs} />
           <Values title="Variables of Meson" values={mesonEnv} />
           <Values title="Program" values={mesonProgram} />
-        </details>
+        </Folded>
       )}
     </div>
   );

@@ -30,12 +30,14 @@ interface Props {
   title: ReactNode;
   /** Set if the page shows the failure in another place. */
   hidesWhy?: boolean;
+  /** Shows all parts at once, instead of tabs. The page shows the curves itself. */
+  isStacked?: boolean;
   /** Below the title. */
   children?: ReactNode;
 }
 
 /** Everything about a step: why it failed or waits, its report, its log, its curves, its data and its resources. */
-export function StepView({ run, definition, step, title, hidesWhy, children }: Props) {
+export function StepView({ run, definition, step, title, hidesWhy, isStacked, children }: Props) {
   const [iteration] = useUrlValue("iteration");
   const [attempt] = useUrlValue("attempt");
   const [rank] = useUrlValue("rank");
@@ -66,7 +68,7 @@ export function StepView({ run, definition, step, title, hidesWhy, children }: P
         title: "Log",
         content: () => <StepLog execution={execution} task={task} />,
       });
-    if (curves.data?.curves.length || (tab === "curves" && (curves.isLoading || curves.error))) {
+    if (!isStacked && (curves.data?.curves.length || (tab === "curves" && (curves.isLoading || curves.error)))) {
       tabs.push({
         id: "curves",
         title: "Curves",
@@ -120,7 +122,16 @@ export function StepView({ run, definition, step, title, hidesWhy, children }: P
       {error !== null && <Problem error={error} />}
       {execution && settings && !hidesWhy && <Why run={run} step={step} settings={settings} execution={execution} />}
       {execution && settings && <Training run={run.id} settings={settings} execution={execution} />}
-      {tabs.length > 0 && <Tabs label={`Details of ${step.title}`} tabs={tabs} open={tab || first} onOpen={setTab} />}
+      {isStacked &&
+        tabs.map(({ id, title, content }) => (
+          <div key={id} className="part">
+            {id !== "data" && id !== "log" && <h3>{title}</h3>}
+            {content()}
+          </div>
+        ))}
+      {!isStacked && tabs.length > 0 && (
+        <Tabs label={`Details of ${step.title}`} tabs={tabs} open={tab || first} onOpen={setTab} />
+      )}
     </div>
   );
 }

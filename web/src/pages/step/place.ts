@@ -1,9 +1,9 @@
 import { api } from "../../api/client";
 import { isFunction } from "../../parts/dynamic";
+import { isInherited } from "../../parts/internals";
 import type { Task } from "../../parts/report/files";
 import { formatReadable } from "../../parts/values";
 import type { Definition, IterationView, Node, RunDetail, Step, StepView } from "../../api/schema";
-import { isInherited } from "./workdir";
 
 /** What selects one execution of a step in the URL. */
 const EXECUTION = ["iteration", "attempt", "rank"];

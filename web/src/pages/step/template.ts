@@ -1,6 +1,7 @@
 // Evaluates the expressions that only select and combine values, as crates/core/src/expression/data.rs does. Most inputs are
 // such expressions. The others need CEL, so a page shows them as they are written.
 import { formatValue } from "../../parts/Json";
+import { AS_PYTHON } from "../../parts/internals";
 import { fileOf, filesIn, formatReadable, isObject } from "../../parts/values";
 
 /** Returns the value of a variable, of which only the field `field` is needed. `undefined`: it is not known. */
@@ -8,6 +9,11 @@ export type Lookup = (name: string, field: string | undefined) => Promise<unknow
 
 const STRING = String.raw`"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'`;
 const TOKEN = new RegExp(String.raw`${STRING}|-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?|\w+|\S`, "g");
+const IN_PYTHON = new Map<unknown, string>([
+  [true, "True"],
+  [false, "False"],
+  [null, "None"],
+]);
 const NAME = /^[A-Za-z_]\w*$/;
 
 /** Splits a template into texts and expressions. */
@@ -50,6 +56,11 @@ export function namesIn(template: string): string[] {
 
 /** Returns the value of an expression. `undefined`: it calculates, or one of its variables is not known. */
 export async function evaluate(expression: string, lookup: Lookup): Promise<unknown> {
+  const [whole, spelled] = AS_PYTHON.exec(expression) ?? [];
+  if (spelled && whole === expression) {
+    const value = await evaluate(spelled, lookup);
+    return IN_PYTHON.get(value) ?? value;
+  }
   const tokens: string[] = expression.match(TOKEN) ?? [];
   const take = (token: string) => tokens[0] === token && Boolean(tokens.shift());
   let isKnown = true;

@@ -3,10 +3,10 @@ import { useParams } from "wouter";
 import { api, client, errorOf } from "../../api/client";
 import { useDefinition } from "../../api/definition";
 import type { Step } from "../../api/schema";
+import { isInherited, workdirOf } from "../../parts/internals";
 import { type Execution, before } from "./place";
 import { type Stored, scopeOf } from "./scope";
 import { type Lookup, evaluate, namesIn, valueOf } from "./template";
-import { isInherited, workdirOf } from "./workdir";
 
 type Values = Record<string, unknown>;
 

@@ -1,10 +1,10 @@
 import type { Definition, RunDetail, Step } from "../../../api/schema";
 import { formatValue } from "../../../parts/Json";
 import { isFunction } from "../../../parts/dynamic";
+import { workdirOf } from "../../../parts/internals";
 import { joinWords } from "../../../parts/shell";
 import { fileOf, withoutTags } from "../../../parts/values";
 import { argvOf, stepNamed } from "../../step/place";
-import { workdirOf } from "../../step/workdir";
 
 type Run = Pick<RunDetail, "id" | "workflow" | "tags" | "params" | "steps">;
 

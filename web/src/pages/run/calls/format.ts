@@ -1,8 +1,8 @@
 import type { IterationView, Step } from "../../../api/schema";
+import { isInherited, workdirOf } from "../../../parts/internals";
 import { formatReadable, resultOf } from "../../../parts/values";
 import { PLACE_OF_ERROR } from "../../step/Why";
 import { argvOf } from "../../step/place";
-import { isInherited, workdirOf } from "../../step/workdir";
 
 const ARGUMENT = /\$\{\{ (?:call\.)?(\w+) \}\}/g;
 
