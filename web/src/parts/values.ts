@@ -20,6 +20,12 @@ export interface StoredFile {
 export const isObject = (value: unknown): value is Record<string, unknown> =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
+export function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {
+  if (a.length !== b.length) return false;
+  for (let i = 0; i < a.length; i++) if (a[i] !== b[i]) return false;
+  return true;
+}
+
 /** Returns the file that a value refers to. `undefined`: it is another value. */
 export function fileOf(value: unknown): StoredFile | undefined {
   const file = isObject(value) ? value.$artifact : undefined;

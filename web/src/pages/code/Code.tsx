@@ -2,25 +2,21 @@ import type { ReactNode } from "react";
 import { useQuery } from "@tanstack/react-query";
 import { Link, useParams } from "wouter";
 import { useRun } from "../../api/run";
-import type { RunDetail } from "../../api/schema";
 import { Card } from "../../parts/Card";
+import { Folded } from "../../parts/Folded";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { formatShort } from "../../parts/Time";
 import { formatBytes } from "../../parts/amounts";
 import { readBundle } from "../../parts/diff/bundle";
+import { describeDefinition } from "../../parts/diff/definition";
+import { isInternalFile, runsInPlace } from "../../parts/internals";
 import { useUrlValue } from "../../parts/url";
 import { stepNamed } from "../step/place";
+import { FileView } from "./FileView";
 import "./code.css";
 
 const DEFINITION = "(definition)";
-/** The page shows at most this much of a file. */
-const MAX_BYTES = 500_000;
-
-/** Returns the files of a run by their paths. */
-async function readFiles({ workflow, bundle: digest }: RunDetail) {
-  return digest ? readBundle(digest, workflow) : new Map<string, Uint8Array>();
-}
 
 /** The files and the definition that a run was started with. */
 export default function Code(): ReactNode {
@@ -30,17 +26,28 @@ export default function Code(): ReactNode {
   const { run, definition, error } = useRun(id);
   const files = useQuery({
     queryKey: ["files", id],
-    queryFn: () => readFiles(run!),
+    queryFn: ({ signal }) => readBundle(run!.bundle, { run: id }, signal),
     enabled: run !== undefined,
     staleTime: "static",
   });
-  const paths = [...(files.data?.keys() ?? [])].sort();
+  const all = [...(files.data?.keys() ?? [])].sort();
+  const [paths, internal] = [all.filter((it) => !isInternalFile(it)), all.filter(isInternalFile)];
   // The step names its own file, or the module of its function.
-  const program = JSON.stringify(definition && stepNamed(definition, step)) ?? "";
+  const program = JSON.stringify(definition && (stepNamed(definition, step) ?? definition.nodes)) ?? "";
   const own = paths.find((path) => program.includes(path) || program.includes(`${path.replace(/\.py$/, "")}:`));
-  const path = [...paths, DEFINITION].includes(chosen) ? chosen : (own ?? paths[0] ?? DEFINITION);
+  const path = [...all, DEFINITION].includes(chosen) ? chosen : (own ?? paths[0] ?? DEFINITION);
   const bytes = files.data?.get(path);
-  const text = bytes ? new TextDecoder().decode(bytes.subarray(0, MAX_BYTES)) : JSON.stringify(definition, null, 2);
+  const list = (shown: string[]) => (
+    <ul className="paths">
+      {shown.map((it) => (
+        <li key={it}>
+          <button type="button" aria-current={it === path || undefined} onClick={() => setChosen(it)}>
+            {it}
+          </button>
+        </li>
+      ))}
+    </ul>
+  );
   return (
     <Page
       title="Code"
@@ -57,31 +64,35 @@ export default function Code(): ReactNode {
     >
       {error && <Problem error={error} />}
       {files.error !== null && <Problem error={files.error} />}
+      {definition && runsInPlace(definition) && (
+        <p className="note waiting">
+          This run is in place. Meson stores its files only with <code>--keep-code</code>, and does not see later edits.
+        </p>
+      )}
       {definition && files.isFetched && (
         <div className="columns">
           <Card title="Files">
-            <ul>
-              {[...paths, DEFINITION].map((it) => (
-                <li key={it}>
-                  <button type="button" aria-current={it === path || undefined} onClick={() => setChosen(it)}>
-                    {it}
-                  </button>
-                </li>
-              ))}
-            </ul>
+            {list([...paths, DEFINITION])}
+            {internal.length > 0 && <Folded>{list(internal)}</Folded>}
           </Card>
           <Card
             title={bytes ? path : "Definition"}
             actions={bytes && <span className="muted">{formatBytes(bytes.length)}</span>}
           >
-            {text.includes("\0") ? (
-              <p className="content muted">This is a binary file.</p>
+            {bytes ? (
+              <FileView key={path} run={id} path={path} bytes={bytes} />
             ) : (
-              <pre key={path} tabIndex={0}>
-                {text}
-              </pre>
+              <>
+                <pre className="file" tabIndex={0}>
+                  {describeDefinition(definition)}
+                </pre>
+                <Folded>
+                  <pre className="file" tabIndex={0}>
+                    {JSON.stringify(definition, null, 2)}
+                  </pre>
+                </Folded>
+              </>
             )}
-            {bytes && bytes.length > MAX_BYTES && <p className="content muted">The rest of the file is not shown.</p>}
           </Card>
         </div>
       )}

@@ -1,23 +1,21 @@
 import { useQueries } from "@tanstack/react-query";
 import { Link } from "wouter";
 import { api } from "../../api/client";
-import type { RunDetail, RunSummary } from "../../api/schema";
-import { Card } from "../../parts/Card";
+import type { RunSummary } from "../../api/schema";
 import { Empty } from "../../parts/Empty";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { formatShort } from "../../parts/Time";
-import { VersionDiff } from "../../parts/diff/VersionDiff";
 import { stateOf } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
 import { useFigures } from "../runs/useFigures";
 import { Differences } from "./Differences";
 import { Numbers } from "./Numbers";
 import { Ranking } from "./Ranking";
+import { RunCode } from "./RunCode";
 import { RunCurves } from "./RunCurves";
-import { RUN_COLORS } from "./colors";
 import { namesOf } from "./names";
-import { MAX_RUNS, versionRange } from "./rows";
+import { MAX_RUNS } from "./rows";
 import "./compare.css";
 
 /** People can add these, and plots show them. */
@@ -101,11 +99,15 @@ export default function Compare() {
         </p>
       )}
       {isComplete && experiments.some(({ figures }) => figures) && (
-        <div className="stack" style={RUN_COLORS}>
+        <div className="stack">
           <Ranking runs={experiments} names={names} />
           <RunCurves runs={runs} names={names} />
-          <Differences runs={runs} names={names} onRemove={toggle} />
-          <Versions runs={runs} />
+          <Differences
+            runs={experiments.map((run) => ({ ...run, params: run.logged?.settings ?? run.params }))}
+            names={names}
+            onRemove={toggle}
+          />
+          {runs.length > 1 && <RunCode runs={runs} names={names} />}
           <Numbers runs={recent.data?.items ?? []} marked={ids} onToggle={toggle} />
         </div>
       )}
@@ -123,16 +125,5 @@ function AddRun({ runs, onAdd }: { runs: RunSummary[]; onAdd: (id: string) => vo
         </option>
       ))}
     </select>
-  );
-}
-
-/** The changes between the versions of the workflow that the runs have. */
-function Versions({ runs }: { runs: RunDetail[] }) {
-  const range = versionRange(runs);
-  if (!range) return null;
-  return (
-    <Card title={`Changes of the workflow from version ${range.from} to ${range.to}`}>
-      <VersionDiff {...range} />
-    </Card>
   );
 }

@@ -9,12 +9,17 @@ const MAX_VALUE_CHARS = 24;
 
 /** Names runs by the settings that differ, or else by their time. Runs with the same name also get their short ids. */
 export function namesOf(runs: Experiment[]): string[] {
-  const settings = fieldsOf(runs)
+  const different = fieldsOf(runs)
     .filter(({ group }) => group === "Parameters")
     .map((field) => ({ ...field, count: new Set(runs.map((run) => JSON.stringify(field.valueOf(run)))).size }))
     .filter(({ count }) => count > 1)
-    .sort((a, b) => b.count - a.count)
-    .slice(0, MAX_SETTINGS);
+    .sort((a, b) => b.count - a.count);
+  // The flags of a command are settings too, so the command itself is only needed if it tells more runs apart.
+  const flags = different.filter(({ title }) => title !== "command");
+  const countBy = (fields: typeof different) =>
+    new Set(runs.map((run) => JSON.stringify(fields.map(({ valueOf }) => valueOf(run))))).size;
+  const hasFlags = runs.every((run) => flags.some(({ valueOf }) => valueOf(run) !== undefined));
+  const settings = (hasFlags && countBy(flags) === countBy(different) ? flags : different).slice(0, MAX_SETTINGS);
   const names = runs.map((run) => {
     const own = settings.filter(({ valueOf }) => valueOf(run) !== undefined);
     return (

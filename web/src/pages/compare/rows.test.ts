@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { RunDetail } from "../../api/schema";
-import { differs, rowsOf, versionRange } from "./rows";
+import { differs, rowsOf } from "./rows";
 
 const run = (seconds: number, params: object, outputs: object) =>
   ({
@@ -27,12 +27,4 @@ test("missing value differs from others", () => {
 
 test("clearly longer time is a difference", () => {
   expect(different(run(10, {}, {}), run(20, {}, {}))).toEqual(["Run duration"]);
-});
-
-test("versions are only compared within a workflow", () => {
-  const of = (workflow: string, version?: number) => ({ workflow, version });
-  expect(versionRange([of("churn", 7), of("churn"), of("churn", 3)])).toEqual({ workflow: "churn", from: 3, to: 7 });
-  expect(versionRange([of("churn", 3), of("forecast", 7)])).toBeUndefined();
-  expect(versionRange([of("churn", 3), of("churn", 3)])).toBeUndefined();
-  expect(versionRange([of("churn"), of("churn")])).toBeUndefined();
 });

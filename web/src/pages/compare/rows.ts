@@ -60,11 +60,3 @@ export function differs({ kind, values }: Row): boolean {
   const [min, max] = [Math.min(...times), Math.max(...times)];
   return max - min > TOLERANCE_MS && max - min > TOLERANCE * max;
 }
-
-/** Returns the first and the last version of the workflow that some runs have. `undefined`: there is nothing to compare. */
-export function versionRange(runs: Pick<RunDetail, "workflow" | "version">[]) {
-  const [workflow, ...others] = new Set(runs.map((run) => run.workflow));
-  const versions = runs.flatMap((run) => run.version ?? []);
-  const [from, to] = [Math.min(...versions), Math.max(...versions)];
-  return workflow !== undefined && others.length === 0 && from < to ? { workflow, from, to } : undefined;
-}

@@ -5,11 +5,20 @@ import { unpack } from "./tar";
 /** All files are in the memory of the page. */
 const MAX_BYTES = 256 * 2 ** 20;
 
-/** Returns the files of a workflow by their paths. Refuses a large project before its download. */
-export async function readBundle(digest: string, workflow: string): Promise<Map<string, Uint8Array>> {
+/** The run or the registered workflow that has a bundle. The coordinator sends the bundle if the user may see its holder. */
+export type Holder = { run: string } | { workflow: string };
+
+/** Returns the files of a bundle by their paths, and none without a digest. Refuses a large project before its download. */
+export async function readBundle(
+  digest: string | null | undefined,
+  holder: Holder,
+  signal: AbortSignal,
+): Promise<Map<string, Uint8Array>> {
+  if (!digest) return new Map();
   const { error, response } = await client.GET("/v1/bundles/{digest}", {
-    params: { path: { digest }, query: { workflow } },
+    params: { path: { digest }, query: holder },
     parseAs: "stream",
+    signal,
   });
   if (error) throw errorOf(error);
   const bytes = Number(response.headers.get("content-length"));

@@ -10,9 +10,9 @@ export interface Line {
 }
 
 /** Returns the changed lines with a few lines around them. Each group belongs to one place of the text. */
-export function diffLines(before: string, after: string): Line[][] {
-  const old = before.split("\n");
-  const young = after.split("\n");
+export function diffLines(before: string | undefined, after: string | undefined): Line[][] {
+  const old = before?.split("\n") ?? [];
+  const young = after?.split("\n") ?? [];
   let start = 0;
   while (start < Math.min(old.length, young.length) && old[start] === young[start]) start++;
   let end = 0;

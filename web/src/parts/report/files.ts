@@ -1,5 +1,6 @@
 import { queryOptions } from "@tanstack/react-query";
 import { client, problemOf } from "../../api/client";
+import { isSameBytes } from "../values";
 
 /** The text of a report. */
 export const MAIN = "report.md";
@@ -33,7 +34,7 @@ export function reportFile({ id, isLive }: Task, file: string) {
     placeholderData: (previous: Uint8Array | undefined, query) =>
       query?.queryKey[1] === id && query.queryKey[2] === file ? previous : undefined,
     structuralSharing: (before, now) =>
-      before && isSame(before as Uint8Array, now as Uint8Array) ? before : (now as Uint8Array),
+      before && isSameBytes(before as Uint8Array, now as Uint8Array) ? before : (now as Uint8Array),
   });
 }
 
@@ -45,10 +46,6 @@ async function read(task: string, file: string, signal: AbortSignal): Promise<Ui
   });
   if (error && problemOf(error).code !== "no_report") throw error;
   return data ? new Uint8Array(data) : new Uint8Array();
-}
-
-function isSame(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }
 
 export function fileUrl(task: string, file: string): string {
