@@ -1,16 +1,23 @@
 import type { ReactNode } from "react";
 import { Link } from "wouter";
 import { Card } from "../../parts/Card";
+import { colorOf } from "../../parts/plot/lines";
 import { useUrlValue } from "../../parts/url";
 import { columnOf } from "../runs/columns";
 import { type Experiment, fieldsOf, sortRuns } from "../runs/fields";
 import { ScoreNotes } from "../runs/ScoreNotes";
-import { colorOf } from "./colors";
+
+const metricOf = (id: string) => id.slice(id.indexOf(":"));
 
 /** The logged metrics, with a row for each run. */
 export function Ranking({ runs, names }: { runs: Experiment[]; names: string[] }): ReactNode {
   const [sort, setSort] = useUrlValue("sort");
-  const fields = fieldsOf(runs).filter(({ group }) => group === "Metrics");
+  const metrics = fieldsOf(runs).filter(({ group }) => group === "Metrics");
+  // A metric with a single value needs no minimum and no maximum.
+  const fields = metrics.filter(({ id }) => {
+    const own = metrics.filter((other) => metricOf(other.id) === metricOf(id));
+    return id.startsWith("last:") || runs.some((run) => new Set(own.map(({ valueOf }) => valueOf(run))).size > 1);
+  });
   if (fields.length === 0) return null;
   const sorted = fields.find(({ id }) => sort === id || sort === `-${id}`);
   const rows = sorted ? sortRuns(runs, sorted, sort !== sorted.id) : runs;
@@ -35,7 +42,7 @@ export function Ranking({ runs, names }: { runs: Experiment[]; names: string[] }
             {rows.map((run) => (
               <tr key={run.id}>
                 <th scope="row" className="name">
-                  <i style={{ background: `var(--${colorOf(runs.indexOf(run))})` }} />
+                  <i className="swatch" style={{ background: colorOf(runs.indexOf(run)) }} />
                   <Link href={`/runs/${run.id}`} title={run.id}>
                     {names[runs.indexOf(run)]}
                   </Link>

@@ -5,10 +5,9 @@ import type { Definition, RunCurves as Found, RunDetail } from "../../api/schema
 import { Card } from "../../parts/Card";
 import { Problem } from "../../parts/Problem";
 import { Curves, LineLegend, useLogScale } from "../../parts/plot/Curves";
-import type { Line } from "../../parts/plot/lines";
+import { type Line, colorOf } from "../../parts/plot/lines";
 import { FIRST_OF_EACH_STEP, curvesOf } from "../../parts/plot/useCurves";
 import { bestTrialOf } from "../loop/best";
-import { colorOf } from "./colors";
 
 /** The iterations of one run that a chart shows. */
 const MAX_ITERATIONS = 16;

@@ -2,10 +2,12 @@ import { type ReactNode, type CSSProperties, useState } from "react";
 import type { Search } from "../../api/schema";
 import { Button } from "../../parts/Button";
 import { Card } from "../../parts/Card";
+import { FileName } from "../../parts/FileName";
 import { formatValue } from "../../parts/Json";
 import { type Column, Table } from "../../parts/Table";
 import { formatCount, formatDigits } from "../../parts/amounts";
 import type { Linked } from "../../parts/plot/Drawing";
+import type { Look } from "../../parts/plot/lines";
 import { TrialChip } from "./TrialChip";
 import { formatSample } from "./dimensions";
 import type { Trial } from "./trials";
@@ -18,6 +20,8 @@ const ON_TABLETS = 3;
 interface Props extends Linked {
   /** The best first. */
   trials: Trial[];
+  /** One for each trial. */
+  looks: Look[];
   variables: string[];
   search: Search;
   /** The link to all trials. With it, the table is brief. */
@@ -26,6 +30,7 @@ interface Props extends Linked {
 
 export function Leaderboard({
   trials,
+  looks,
   variables,
   search: { metric, maximize },
   more,
@@ -36,10 +41,11 @@ export function Leaderboard({
   const [showsAll, setShowsAll] = useState(false);
   const checkpoints = ({ training }: Trial) => training?.checkpoints ?? 0;
   const most = Math.max(...trials.map(checkpoints));
+  const colors = new Map(looks.map(({ key, color }) => [key, color]));
   const columns: Column<Trial>[] = [
     {
       head: "Trial",
-      width: "clamp(98px, 9vw, 112px)",
+      width: "clamp(114px, 9vw, 128px)",
       cell: ({ iteration, number, isBest }) => (
         <button
           type="button"
@@ -52,6 +58,7 @@ export function Leaderboard({
           onBlur={() => onActive?.(undefined)}
           onClick={() => onOpen?.(iteration)}
         >
+          <i className="swatch" style={{ background: colors.get(iteration) }} />
           {number} {isBest && <span className="best">★ best</span>}
         </button>
       ),
@@ -66,7 +73,12 @@ export function Leaderboard({
     ...variables.map((name, i) => ({
       head: name,
       className: `num cut ${i >= ON_TABLETS ? "hide-m" : "hide-s"}`,
-      cell: ({ items }: Trial) => <span title={formatValue(items[name])}>{formatSample(items[name])}</span>,
+      cell: ({ items }: Trial) =>
+        typeof items[name] === "string" ? (
+          <FileName name={items[name]} />
+        ) : (
+          <span title={formatValue(items[name])}>{formatSample(items[name])}</span>
+        ),
     })),
   ];
   if (most > 0 && !more)

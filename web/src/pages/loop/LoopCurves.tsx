@@ -8,13 +8,15 @@ import { Problem } from "../../parts/Problem";
 import { CurveChart } from "../../parts/plot/CurveChart";
 import { LineLegend, useLogScale } from "../../parts/plot/Curves";
 import type { Linked } from "../../parts/plot/Drawing";
-import { COLORS, type Look, sortMetrics } from "../../parts/plot/lines";
+import { Points } from "../../parts/plot/Points";
+import { CLEAR_COLORS, type Look, colorOf, hasOnlyPoints, sortMetrics } from "../../parts/plot/lines";
 import { MAX_CURVES, curvesOf, useLoopCurves } from "../../parts/plot/useCurves";
 import { stateOf } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
 import { formatItems } from "../step/place";
 
 export const CHART_PX = 280;
+const FAILED = "var(--failed)";
 
 interface CardProps extends Linked {
   run: RunDetail;
@@ -25,6 +27,8 @@ interface CardProps extends Linked {
   metric: string;
   /** The name of the chosen metric in the URL. Each card of a page needs its own. */
   choiceKey?: string;
+  /** The looks that the legend names. */
+  legend?: Look[];
   /** Below the chart. */
   children: ReactNode;
 }
@@ -36,6 +40,7 @@ export function CurvesCard({
   looks,
   metric,
   choiceKey = "metric",
+  legend,
   children,
   ...linked
 }: CardProps): ReactNode {
@@ -48,6 +53,7 @@ export function CurvesCard({
     const curves = new Map(data?.curves.map((curve) => [curve.iteration, curve]));
     return looks.flatMap((look) => (curves.has(look.key) ? { ...look, curve: curves.get(look.key)! } : []));
   }, [data, looks]);
+  const isPoints = lines.length > 0 && hasOnlyPoints(lines);
   const names = sortMetrics([...new Set([name, ...(data?.names ?? [])])]);
   return (
     <Card
@@ -67,13 +73,15 @@ export function CurvesCard({
               </option>
             ))}
           </select>
-          {logSwitch}
+          {!isPoints && logSwitch}
         </>
       }
     >
       <div className="content">
         {error && <Problem error={error} />}
-        {lines.length > 0 ? (
+        {isPoints ? (
+          <Points name={name} lines={lines} />
+        ) : lines.length > 0 ? (
           <CurveChart name={lines[0]!.curve.name} lines={lines} isLog={isLog} height={CHART_PX} {...linked} />
         ) : (
           <p className="muted nothing" style={{ height: CHART_PX }}>
@@ -81,6 +89,7 @@ export function CurvesCard({
             {(data || looks.length === 0) && `No iteration has logged ${name}${run.finished_at ? "" : " yet"}.`}
           </p>
         )}
+        {!isPoints && legend && <LineLegend looks={legend} onPoint={(i) => linked.onActive?.(legend[i ?? -1]?.key)} />}
         {children}
       </div>
     </Card>
@@ -107,7 +116,7 @@ export default function LoopCurves({ run, step, within, where, onOpen }: Props):
     { params: { path: { run: run.id, step }, query: { where, within, after: "", limit: MAX_CURVES } } },
     { enabled: metric !== undefined },
   );
-  const isFew = (data?.items.length ?? 0) <= COLORS.length;
+  const isFew = (data?.items.length ?? 0) <= CLEAR_COLORS;
   const looks = useMemo(
     () =>
       (data?.items ?? [])
@@ -115,8 +124,8 @@ export default function LoopCurves({ run, step, within, where, onOpen }: Props):
           key: iteration,
           label: formatItems(items),
           ...(!isFew && stateOf(state).look === "failed"
-            ? { color: "failed", weight: "strong" }
-            : { color: isFew ? COLORS[i]! : "accent" }),
+            ? { color: FAILED, weight: "strong" }
+            : { color: colorOf(isFew ? i : 0) }),
         }))
         .sort((a, b) => Number(b.weight === "strong") - Number(a.weight === "strong")),
     [data, isFew],
@@ -127,13 +136,13 @@ export default function LoopCurves({ run, step, within, where, onOpen }: Props):
       run={run}
       step={step}
       looks={looks}
+      legend={isFew ? looks : undefined}
       metric={metric}
       choiceKey={where === undefined ? `metric-${step}` : undefined}
       onOpen={onOpen}
     >
-      {isFew && <LineLegend looks={looks} />}
       <p className="remark">
-        {looks.some(({ color }) => color === "failed") && "Failed iterations are red. "}
+        {looks.some(({ color }) => color === FAILED) && "Failed iterations are red. "}
         {where && "These iterations match the filter below. "}
         {data?.next && `Only the first ${MAX_CURVES} iterations are drawn. `}
         {data?.next && where !== undefined && "The filter below chooses others."}

@@ -7,7 +7,7 @@ import { Empty } from "../../parts/Empty";
 import { Loading } from "../../parts/Loading";
 import { Problem } from "../../parts/Problem";
 import { LineLegend } from "../../parts/plot/Curves";
-import type { Look } from "../../parts/plot/lines";
+import { CLEAR_COLORS, type Look, colorOf } from "../../parts/plot/lines";
 import { MAX_CURVES } from "../../parts/plot/useCurves";
 import { Coordinates } from "./Coordinates";
 import { Leaderboard } from "./Leaderboard";
@@ -45,7 +45,11 @@ export default function Trials({ run, step, loop, search, within, more, onOpen }
   const isOver = hasEnded(run, step);
   const variables = useMemo(() => loop.over.map(([name]) => name), [loop]);
   const trials = useMemo(() => rank(data ?? [], search.maximize, isOver), [data, search, isOver]);
-  const looks = useMemo(() => trials.map((trial) => lookOf(trial, variables)), [trials, variables]);
+  const looks = useMemo(() => {
+    // A few trials keep their colors while their order changes. Of many, the best ones get the clearest colors.
+    const isFew = trials.every(({ number }) => number < CLEAR_COLORS);
+    return trials.map((trial, i) => lookOf(trial, variables, colorOf(isFew ? trial.number : i)));
+  }, [trials, variables]);
   const leaders = useMemo(() => looks.slice(0, MAX_CURVES), [looks]);
   if (!data) return error ? <Problem error={error} /> : <Loading />;
   if (trials.length === 0)
@@ -56,17 +60,17 @@ export default function Trials({ run, step, loop, search, within, more, onOpen }
     );
 
   const linked = { active, onActive, onOpen };
-  const legend = [...new Set(looks.map(({ color }) => color))].map((color) => {
-    const ofColor = trials.filter((_, i) => looks[i]!.color === color);
-    return {
-      color,
-      label: [...new Set(ofColor.map(({ isBest, status }) => (isBest ? "best" : status.label)))].join(" or "),
-    };
-  });
-  const leaderboard = <Leaderboard {...{ trials, variables, search, more }} {...linked} />;
+  const legend = looks.slice(0, CLEAR_COLORS).map((look, i) => ({ ...look, label: `Trial ${trials[i]!.number}` }));
+  const leaderboard = <Leaderboard {...{ trials, looks, variables, search, more }} {...linked} />;
   const curves = (
-    <CurvesCard run={run} step={step.name} looks={leaders} metric={search.metric} {...linked}>
-      {more && <LineLegend looks={legend} />}
+    <CurvesCard
+      run={run}
+      step={step.name}
+      looks={leaders}
+      legend={more ? legend : undefined}
+      metric={search.metric}
+      {...linked}
+    >
       {trials.length > MAX_CURVES && <p className="remark">Only the best {MAX_CURVES} trials are drawn.</p>}
     </CurvesCard>
   );
@@ -84,7 +88,7 @@ export default function Trials({ run, step, loop, search, within, more, onOpen }
         <Card title="Parallel coordinates" className="chart-card">
           <div className="content">
             <Coordinates {...{ trials, looks, variables, search }} height={CHART_PX} {...linked} />
-            <LineLegend looks={legend} />
+            <LineLegend looks={legend} onPoint={(i) => onActive(legend[i ?? -1]?.key)} />
           </div>
         </Card>
       </div>
@@ -93,13 +97,17 @@ export default function Trials({ run, step, loop, search, within, more, onOpen }
   );
 }
 
-function lookOf({ iteration, number, items, status, isBest, training }: Trial, variables: string[]): Look {
+function lookOf(
+  { iteration, number, items, status, isBest, training }: Trial,
+  variables: string[],
+  color: string,
+): Look {
   const values = variables.map((name) => `${name} = ${formatSample(items[name])}`).join(", ");
   const isLeading = status.look === "succeeded" || status.look === "running";
   return {
     key: iteration,
     label: `Trial ${number}, ${status.label}: ${values}`,
-    color: isBest ? "series-2" : status.look === "waiting" ? "idle" : status.look,
+    color,
     weight: isBest ? "strong" : isLeading ? undefined : "faint",
     isOutlier: training?.diverged,
   };

@@ -1,7 +1,7 @@
 import { type ReactNode, useMemo } from "react";
 import type { CurveView } from "../../api/schema";
 import { Curves, useLogScale } from "../../parts/plot/Curves";
-import type { Line } from "../../parts/plot/lines";
+import { type Line, hasOnlyPoints } from "../../parts/plot/lines";
 import type { Execution } from "./place";
 
 /** The metrics of a step over all its attempts. */
@@ -23,7 +23,7 @@ export default function StepCurves({
         curve,
         key: curve.iteration,
         label: hasRounds ? `round ${Number(curve.iteration) + 1}` : "",
-        ...(curve.iteration === iteration ? { color: "accent" } : { color: "idle", weight: "faint" }),
+        ...(curve.iteration === iteration ? { color: "var(--accent)" } : { color: "var(--idle)", weight: "faint" }),
       })),
     [curves, iteration, hasRounds],
   );
@@ -31,7 +31,7 @@ export default function StepCurves({
     <div className="content step-curves">
       <Curves lines={lines} isLog={isLog}>
         {(hasRounds || hasSwitch) && <span className="muted">{hasRounds && "Earlier rounds are gray."}</span>}
-        {hasSwitch && logSwitch}
+        {hasSwitch && !hasOnlyPoints(lines) && logSwitch}
       </Curves>
     </div>
   );

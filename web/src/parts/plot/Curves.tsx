@@ -1,10 +1,12 @@
 import { type ReactNode, useMemo, useState } from "react";
 import { Button } from "../Button";
+import { FileName } from "../FileName";
 import { formatCount, formatDigits } from "../amounts";
 import { useUrlValue } from "../url";
 import { CurveChart } from "./CurveChart";
 import type { Linked } from "./Drawing";
-import { type Line, type Look, byMetric, newestStep } from "./lines";
+import { Points } from "./Points";
+import { type Line, type Look, byMetric, hasOnlyPoints, newestStep } from "./lines";
 
 /** More charts than this need a filter or a click. */
 const FIRST_CHARTS = 12;
@@ -30,13 +32,15 @@ interface Props extends Linked {
   children?: ReactNode;
 }
 
-/** A chart for each metric. */
+/** A chart for each metric. Metrics with a single value come first, as numbers. */
 export function Curves({ lines, isLog, children, ...linked }: Props): ReactNode {
   const [filter, setFilter] = useState("");
   const [showsAll, setShowsAll] = useState(false);
   const all = useMemo(() => byMetric(lines), [lines]);
   const found = all.filter(([name]) => name.toLowerCase().includes(filter.trim().toLowerCase()));
-  const shown = showsAll ? found : found.slice(0, FIRST_CHARTS);
+  const numbers = found.filter(([, lines]) => hasOnlyPoints(lines));
+  const charts = found.filter(([, lines]) => !hasOnlyPoints(lines));
+  const first = (metrics: typeof all) => (showsAll ? metrics : metrics.slice(0, FIRST_CHARTS));
   return (
     <div className="curves">
       <div className="tools">
@@ -53,12 +57,20 @@ export function Curves({ lines, isLog, children, ...linked }: Props): ReactNode 
         {children}
       </div>
       {found.length === 0 && filter && <p className="muted">No metric has this text in its name.</p>}
+      <div className="single">
+        {first(numbers).map(([name, lines]) => (
+          <figure key={name}>
+            <figcaption>{name}</figcaption>
+            <Points name={name} lines={lines} />
+          </figure>
+        ))}
+      </div>
       <div className="charts">
-        {shown.map(([name, lines]) => (
+        {first(charts).map(([name, lines]) => (
           <figure key={name}>
             <figcaption>
-              <b className="cut" title={name}>
-                {name}
+              <b className="cut">
+                <FileName name={name} />
               </b>
               {lines.length === 1 && <Newest line={lines[0]!} />}
             </figcaption>
@@ -66,7 +78,7 @@ export function Curves({ lines, isLog, children, ...linked }: Props): ReactNode 
           </figure>
         ))}
       </div>
-      {shown.length < found.length && (
+      {!showsAll && Math.max(numbers.length, charts.length) > FIRST_CHARTS && (
         <Button onClick={() => setShowsAll(true)}>Show all {found.length} metrics</Button>
       )}
     </div>
@@ -100,7 +112,7 @@ export function LineLegend({ looks, onPoint }: LegendProps): ReactNode {
     <ul className="line-legend">
       {looks.map(({ label, color }, i) => (
         <li key={label + color} onPointerEnter={() => onPoint?.(i)} onPointerLeave={() => onPoint?.(undefined)}>
-          <i style={{ background: `var(--${color})` }} />
+          <i className="swatch" style={{ background: color }} />
           <span className="cut">{label}</span>
         </li>
       ))}

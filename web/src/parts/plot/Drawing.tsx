@@ -105,7 +105,7 @@ export function Drawing({
       <svg width={width} height={height} className="highlight" aria-hidden>
         <Strokes strokes={highlighted} />
         {spot && stroke && !Number.isNaN(spot[1]) && (
-          <circle className="cursor" cx={x} cy={y} r={4} style={{ color: `var(--${stroke.look.color})` }} />
+          <circle className="cursor" cx={x} cy={y} r={4} style={{ color: stroke.look.color }} />
         )}
         {above}
       </svg>

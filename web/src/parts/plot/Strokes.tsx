@@ -16,7 +16,7 @@ export const Strokes = memo(function Strokes({ strokes }: { strokes: Stroke[] })
         const drawn = spots.filter(([, y]) => !Number.isNaN(y));
         const end = drawn.at(-1);
         return (
-          <g key={key} className={weight} style={{ color: `var(--${color})` }}>
+          <g key={key} className={weight} style={{ color }}>
             <path className="line" d={pathOf(spots)} />
             {end && !isBroken && <circle cx={end[0]} cy={end[1]} r={2.5} />}
             {end && isBroken && <path className="cross" d={`M${end[0] - 4} ${end[1] - 4}l8 8m0 -8l-8 8`} />}

@@ -1,14 +1,22 @@
 import type { CurveView } from "../../api/schema";
 
-/** The colors of lines that need a name each. They are tokens. */
-export const COLORS = ["accent", "series-2", "series-3", "series-4", "series-5", "series-6"];
+/** The number of series whose colors the theme has. They differ clearly. */
+export const CLEAR_COLORS = 10;
+/** With this distance in degrees, no hue comes back, and neighbors differ clearly. */
+const GOLDEN_ANGLE = 137.508;
+
+/** Returns another CSS color for each index. */
+export function colorOf(index: number): string {
+  if (index >= CLEAR_COLORS) return `oklch(${index % 2 ? 0.56 : 0.68} 0.14 ${(index * GOLDEN_ANGLE).toFixed(1)})`;
+  return index === 0 ? "var(--accent)" : `var(--series-${index + 1})`;
+}
 
 /** How to draw and name a curve. */
 export interface Look {
   /** The same in all charts of a page, so that they highlight the same thing. */
   key: string;
   label: string;
-  /** The name of a token. */
+  /** A CSS color. */
   color: string;
   weight?: "strong" | "faint";
   /** The axis leaves no room for its values, because they would flatten all other lines. */
@@ -18,6 +26,9 @@ export interface Look {
 export interface Line extends Look {
   curve: CurveView;
 }
+
+/** Returns whether no line has more than one value, so that a chart would have only dots. */
+export const hasOnlyPoints = (lines: Line[]): boolean => lines.every(({ curve }) => curve.logged <= 1);
 
 /** A position in pixels. */
 export type Spot = [x: number, y: number];

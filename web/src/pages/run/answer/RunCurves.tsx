@@ -22,7 +22,11 @@ function Single({ run, step }: { run: RunDetail; step: StepView }) {
   const { logSwitch } = useLogScale();
   if (!execution || !data) return error && <Problem error={error} />;
   return (
-    <Card title={`Curves of ${step.title}`} className="run-curves" actions={logSwitch}>
+    <Card
+      title={`Curves of ${step.title}`}
+      className="run-curves"
+      actions={data.curves.some(({ logged }) => logged > 1) && logSwitch}
+    >
       {data.missing && <p className="note waiting">{data.missing}</p>}
       <StepCurves curves={data.curves} execution={execution} hasSwitch={false} />
     </Card>
