@@ -75,14 +75,33 @@ def test_variables_reach_the_import(project: Project, decorator: str, line: str,
     assert imports(project) == 3
 
 
-def test_module_of_an_argument_sets_variables_before_the_import(project: Project) -> None:
-    project.write({"models.py": "import os\nos.environ['THREADS'] = '5'\nclass Model:\n    pass\n"})
+def test_warm_processes_share_the_import_but_no_random_numbers(project: Project) -> None:
     code = """
+        import random
+        @step(warm=True)
+        def fit(n):
+            import library, numpy.random
+            library.state.append(n)
+            numbers = random.random(), library.own.random(), numpy.random.rand(), os.getpid()
+            return os.environ["MESON_START"], library.state, library.START == os.getcwd(), numbers
+    """
+    # Other code needs another warm process.
+    first, second = sweep(project, code), sweep(project, f"{code}    # edited", None)
+    assert imports(project) == 1
+    for results in (first, second):
+        assert [it[:3] for it in results] == [["warm", [0, 1, 2][: n + 1], True] for n in range(3)]
+    assert all(one != other for one, other in zip(first[0][3], second[0][3]))
+
+
+@pytest.mark.parametrize("warm", [False, True])
+def test_module_of_an_argument_sets_variables_before_the_import(project: Project, warm: bool) -> None:
+    project.write({"models.py": "import os\nos.environ['THREADS'] = '5'\nclass Model:\n    pass\n"})
+    code = f"""
         @step
         def create():
             from models import Model
             return Model()
-        @step
+        @step(warm={warm})
         def fit(n, model):
             import library
             return library.THREADS

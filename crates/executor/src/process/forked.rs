@@ -7,6 +7,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use std::sync::OnceLock;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
@@ -23,23 +24,39 @@ pub(super) struct End {
 #[derive(Debug)]
 pub(super) struct EndPipe {
     pipe: pipe::Receiver,
-    pub(super) end: Option<End>,
+    end: OnceLock<End>,
 }
 
 impl EndPipe {
     pub(super) fn new(pipe: OwnedFd) -> io::Result<Self> {
         let pipe = pipe::Receiver::from_owned_fd(pipe)?;
-        Ok(Self { pipe, end: None })
+        let end = OnceLock::new();
+        Ok(Self { pipe, end })
     }
 
     /// Waits for the end. `None`: the process and its template have both ended without a report.
     pub(super) async fn read(&mut self) -> Option<End> {
-        if self.end.is_none() {
-            let mut text = [0; 64];
-            let length = self.pipe.read(&mut text).await.ok()?;
-            self.end = parse(&String::from_utf8_lossy(&text[..length]));
+        if let Some(end) = self.end.get() {
+            return Some(*end);
         }
-        self.end
+        let mut text = [0; 64];
+        let length = self.pipe.read(&mut text).await.ok()?;
+        self.keep(&text[..length])
+    }
+
+    /// Returns the end if the template has reported it already.
+    pub(super) fn reported(&self) -> Option<End> {
+        self.end.get().copied().or_else(|| {
+            let mut text = [0; 64];
+            // This reads only a pipe that is ready. A read of an empty one would kill the process too.
+            let length = self.pipe.try_read(&mut text).ok()?;
+            self.keep(&text[..length])
+        })
+    }
+
+    fn keep(&self, text: &[u8]) -> Option<End> {
+        let end = parse(&String::from_utf8_lossy(text))?;
+        Some(*self.end.get_or_init(|| end))
     }
 }
 

@@ -185,7 +185,15 @@ impl StepProcess {
 
     /// Returns whether the first process has not ended.
     pub fn runs(&self) -> bool {
-        exit_status(self.pid).is_none()
+        match &self.forked {
+            Some(pipe) if !children::is_child(self.pid) => pipe.reported().is_none(),
+            _ => exit_status(self.pid).is_none(),
+        }
+    }
+
+    /// Returns whether a template has forked the process.
+    pub fn is_forked(&self) -> bool {
+        self.forked.is_some()
     }
 
     /// Marks a process that runs no attempt now.
@@ -245,7 +253,7 @@ impl StepProcess {
         if self.forked.is_some() {
             let _ = timeout(KILL_WITHIN, self.exited()).await;
         }
-        if let Some(end) = self.forked.as_ref().and_then(|it| it.end) {
+        if let Some(end) = self.forked.as_ref().and_then(EndPipe::reported) {
             let mut usage = self.children.usage(self.pid, None);
             usage.add_peak_with_files(end.peak_bytes);
             usage.add_cpu_nanos(end.cpu_ms.saturating_mul(1_000_000));
@@ -368,13 +376,18 @@ impl Supervised for StepProcess {
 
 impl Drop for StepProcess {
     fn drop(&mut self) {
-        if !self.finished {
+        if self.finished {
+            return;
+        }
+        // A template does not keep the zombie of an idle process, so another process may have its pid now.
+        let has_ended = self.forked.as_ref().and_then(EndPipe::reported).is_some();
+        if !has_ended || Stat::of(self.pid).is_none() {
             for stat in self.children.members(self.pid) {
                 let _ = kill(Pid::from_raw(stat.pid), Signal::SIGKILL);
             }
             let _ = waitpid(Pid::from_raw(self.pid), None);
-            self.children.remove(self.pid);
         }
+        self.children.remove(self.pid);
     }
 }
 

@@ -27,18 +27,10 @@ pub(super) async fn forked(
     program: &Program,
     supervisor: &mut Supervisor<'_>,
 ) -> io::Result<RunResult> {
-    let context = attempt.context;
     // The imports of a template count as those of the attempt.
     attempt.events.started(Started::default()).await;
-    let request = Request {
-        payload: attempt.payload,
-        program,
-        layout: attempt.layout,
-        sandbox: &context.settings.sandbox,
-        children: &context.children,
-        memory: &context.memory,
-    };
-    let fork = Box::pin(context.reuse.fork(&request));
+    let request = request(attempt, program);
+    let fork = Box::pin(attempt.context.reuse.fork(&request));
     match supervisor.before(fork).await {
         Ok(Some(forked)) => {
             let _lease = forked.lease;
@@ -47,11 +39,28 @@ pub(super) async fn forked(
             Ok(until_end(attempt, forked.process, forked.pipes, supervisor).await)
         }
         Ok(None) => cold(attempt, program, supervisor).await,
-        Err(cause) => {
-            let usage = UsageMeter::default().usage(supervisor.elapsed());
-            Ok(RunResult { cause, usage })
-        }
+        Err(cause) => Ok(without_process(cause, supervisor)),
     }
+}
+
+/// Describes an attempt for a template.
+pub(super) fn request<'a>(attempt: &'a Attempt<'a>, program: &'a Program) -> Request<'a> {
+    let context = attempt.context;
+    Request {
+        payload: attempt.payload,
+        program,
+        layout: attempt.layout,
+        sandbox: &context.settings.sandbox,
+        children: &context.children,
+        memory: &context.memory,
+        socket: None,
+    }
+}
+
+/// Returns the result of an attempt that has ended while it waited for a template.
+pub(super) fn without_process(cause: EndCause, supervisor: &Supervisor<'_>) -> RunResult {
+    let usage = UsageMeter::default().usage(supervisor.elapsed());
+    RunResult { cause, usage }
 }
 
 /// Runs a program in a new process.

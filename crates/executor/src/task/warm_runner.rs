@@ -4,8 +4,8 @@ use std::io;
 
 use meson_protocol::task::Started;
 
-use super::Attempt;
 use super::supervisor::Supervisor;
+use super::{Attempt, new_process};
 use crate::attempt::runner::{EndCause, RunResult, Supervised};
 use crate::failure::Exit;
 use crate::process::Program;
@@ -29,17 +29,28 @@ pub(super) async fn run(
         events,
         ..
     } = attempt;
-    let resources = &payload.spec.resources;
-    let _reservation = context.reuse.reserve(resources);
-    let mut request = Request::new(program);
-    let take = |request: &Request<'_>| {
-        let memory = || context.memory.limit(resources.mem.0);
-        home.take_process(request, events.task(), &context.children, memory)
-    };
+    let (reuse, mut request) = (&context.reuse, Request::new(program));
     let write = |index: usize, bytes: &[u8]| [&logs.stdout, &logs.stderr][index].append(bytes);
-    let mut warm = take(&request)?;
+    let mut may_fork = reuse.may_fork(payload);
     events.started(Started { url: None }).await;
-    let ended = loop {
+    let (mut warm, ended) = loop {
+        let started = match home.take_process(&request, may_fork) {
+            Some(kept) => kept.into(),
+            None => {
+                let new = new_process::request(attempt, program);
+                let start = Box::pin(reuse.start_warm(new, &request, may_fork));
+                match supervisor.before(start).await {
+                    Ok(started) => started?,
+                    Err(cause) => return Ok(new_process::without_process(cause, &supervisor)),
+                }
+            }
+        };
+        // A lease includes a reservation.
+        let reserve = || reuse.reserve(&payload.spec.resources);
+        let _held = started.lease.ok_or_else(reserve);
+        let mut warm = started.warm;
+        write(0, &started.printed[0]);
+        write(1, &started.printed[1]);
         request.is_measured = warm.attempts > 0;
         let server = &mut warm.server;
         let answer = async {
@@ -53,11 +64,11 @@ pub(super) async fn run(
             ended = supervisor.watch(&mut server.process, answer) => ended,
             never = server.output.follow(write) => match never {},
         };
-        if !matches!(ended, Ok(Answer::Outdated)) || warm.attempts == 0 {
-            break ended;
+        match ended {
+            Ok(Answer::Outdated) if warm.attempts > 0 => {}
+            Ok(Answer::Cold(_)) if may_fork => may_fork = false,
+            _ => break (warm, ended),
         }
-        drop(warm);
-        warm = take(&request)?;
     };
     let cause = match ended {
         Ok(answer) => {

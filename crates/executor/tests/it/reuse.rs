@@ -95,9 +95,12 @@ impl Steps {
             .log(&format!("r-1.step.{number}.1"), stream)
     }
 
+    /// Returns the children of the executor, and their forks.
     fn children(&self) -> Vec<i32> {
-        let pids = children_of(self.agent.executor_pid()).into_iter();
-        pids.filter(|pid| alive(*pid)).collect()
+        let mut pids = children_of(self.agent.executor_pid());
+        pids.extend(pids.clone().into_iter().flat_map(children_of));
+        pids.retain(|pid| alive(*pid));
+        pids
     }
 }
 
@@ -196,6 +199,31 @@ async fn a_crash_or_timeout_costs_only_its_attempt() {
 }
 
 #[tokio::test]
+async fn warm_processes_share_a_template_but_do_not_need_it() {
+    let mut steps = Steps::start(true, &[]).await;
+    let first = steps.result(|_| {}).await;
+    let [template] = children_of(steps.agent.executor_pid())[..] else {
+        panic!("{:?}", steps.children());
+    };
+    // The template waits for its fork, so the executor never sees a zombie.
+    let pid = first["pid"].as_i64().unwrap() as i32;
+    kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
+    eventually("its end", || children_of(template).is_empty().then_some(())).await;
+    let second = steps.result(|_| {}).await;
+    assert_eq!(second["calls"], 1);
+    assert_eq!(second["template"], first["template"]);
+
+    kill(Pid::from_raw(template), Signal::SIGKILL).unwrap();
+    eventually("its end", || (!alive(template)).then_some(())).await;
+    assert_eq!(steps.result(|_| {}).await["calls"], 2);
+
+    let retry = steps.result(|it| it.spec.task = "r-1.step.2".parse().unwrap());
+    let retry = retry.await;
+    assert_eq!(retry["calls"], 1, "a retry does not get a fork");
+    assert_ne!(retry["template"], first["template"]);
+}
+
+#[tokio::test]
 async fn a_leak_ends_the_warm_process_with_its_growth() {
     for policy in ["enforce", "watch", "measure"] {
         let mut steps = Steps::start(true, &[("MESON_EXECUTOR_MEMORY", policy)]).await;
@@ -241,16 +269,17 @@ async fn idle_processes_end_soon_and_with_their_executor() {
     for is_warm in [false, true] {
         let mut steps = Steps::start(is_warm, &[("MESON_EXECUTOR_KEEP_SECS", "1")]).await;
         steps.succeed("nothing").await;
-        let folder = steps
-            .agent
-            .sandbox
-            .join(if is_warm { "warm" } else { "templates" });
-        let is_gone = || steps.children().is_empty() && folder.read_dir().unwrap().count() == 0;
+        let folders = &["templates", "warm"][..=usize::from(is_warm)];
+        let is_empty = |name: &&str| {
+            let folder = steps.agent.sandbox.join(name);
+            folder.read_dir().unwrap().count() == 0
+        };
+        let is_gone = || steps.children().is_empty() && folders.iter().all(is_empty);
         eventually("the end of the idle process", || is_gone().then_some(())).await;
 
         let mut steps = Steps::start(is_warm, &[]).await;
         steps.succeed("nothing").await;
-        assert_eq!(steps.children().len(), 1);
+        assert_eq!(steps.children().len(), folders.len());
         let hang = steps.attempt("hang");
         steps.agent.launch(&hang);
         let running = pid_in(&steps.pid_file()).await;

@@ -4,7 +4,7 @@ The executor starts `python3 -m meson.forks` in an empty folder, without the var
 
     plan   returns the imports with which a step begins; see `preload`
     load   runs these imports; `fork_safety` refuses those whose state a fork would lose or share
-    fork   starts an attempt; the template later writes its end to a pipe
+    fork   starts an attempt, or a `warm` process; the template later writes its end to a pipe
 """
 
 from __future__ import annotations
@@ -169,6 +169,10 @@ class Template:
         if callable(handler):
             # `call` removes its handler after each fork, for the sake of process pools.
             _signal.signal(_signal.SIGTERM, handler)
+        if request["is_warm"]:
+            socket = descriptors.pop()
+            os.dup2(socket, 0)
+            os.close(socket)
         self._enter(request, *descriptors)
         return True
 
@@ -229,18 +233,19 @@ class Template:
         call._START = os.getcwd()
         step = call.Call(request["argv"][3:])
         early = self._added[request["before_call"] :]
-        if not any(early):
-            step.run()
-            return
         _imported_early.update(*early)
-        state = dict(os.environ._data)  # type: ignore[attr-defined]
+        state = dict(os.environ._data) if any(early) else None  # type: ignore[attr-defined]
 
-        def check() -> None:
+        def needs_cold_start() -> bool:
             _imported_early.clear()
-            if os.environ._data != state:  # type: ignore[attr-defined]
-                self._start_cold(request)
+            return state is not None and os.environ._data != state  # type: ignore[attr-defined]
 
-        step.run(check)
+        if request["is_warm"]:
+            from .warm import serve
+
+            serve(step, needs_cold_start)
+        else:
+            step.run(lambda: self._start_cold(request) if needs_cold_start() else None)
 
     def _start_cold(self, request: Any) -> NoReturn:
         """Starts again, because an argument has loaded a module that sets variables for the imports of the function.

@@ -1,7 +1,7 @@
 """Calls the function of a step with `warm = True` for one attempt after the other.
 
-The executor starts `python3 -m meson.warm` with the arguments of `meson.call`. Each request has the variables of an
-attempt. If an attempt fails, the process ends as `meson.call` does.
+A fork of a template calls `serve`, or the executor starts `python3 -m meson.warm` with the arguments of `meson.call`.
+Each request has the variables of an attempt. If an attempt fails, the process ends as `meson.call` does.
 """
 
 from __future__ import annotations
@@ -15,14 +15,26 @@ from ._runtime.carry_over import ImportedFiles, pass_variables_to_workers
 from ._runtime.channel import Channel, Sources, flush, protect, release, separate_mounts, set_variables
 from .values import writer
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
-def main() -> None:
+
+def serve(step: call.Call, needs_cold_start: Callable[[], bool] | None = None) -> None:
+    """Answers the requests on standard input. `needs_cold_start` is called once, before the first call."""
     channel = Channel()
     pid, files = os.getpid(), ImportedFiles(os.environ["MESON_SANDBOX"])
     sources = Sources(os.environ["MESON_SANDBOX"])
     activity = Activity()
-    call.handle_signals()
-    step = call.Call(sys.argv[1:])
+
+    def before_call() -> None:
+        nonlocal needs_cold_start
+        if needs_cold_start and needs_cold_start():
+            channel.send({"cold": "an argument sets variables for the imports"})
+            os._exit(0)
+        needs_cold_start = None
+        files.remember()
+
     variables: dict[str, str] = {}
     protected: set[str] = set()
     while (request := channel.receive()[0]) is not None:
@@ -43,7 +55,7 @@ def main() -> None:
         files.restore()
         pass_variables_to_workers()
         writer.__init__()  # type: ignore[misc]
-        step.run(files.remember)
+        step.run(before_call)
         if os.getpid() != pid:
             # The function has forked, and both processes have returned.
             return
@@ -53,4 +65,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    call.handle_signals()
+    serve(call.Call(sys.argv[1:]))

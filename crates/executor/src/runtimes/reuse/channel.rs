@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Interest};
@@ -63,14 +63,21 @@ impl Server {
         children: &ChildProcesses,
         memory: MemoryLimit,
     ) -> io::Result<Self> {
-        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
-        ours.set_nonblocking(true)?;
+        let (channel, theirs) = Channel::open()?;
         let input = theirs.as_fd();
-        let (process, [out, err]) = StepProcess::spawn(program, input, task, children, memory)?;
+        let (process, pipes) = StepProcess::spawn(program, input, task, children, memory)?;
+        Self::new(process, channel, pipes)
+    }
+
+    pub(super) fn new(
+        process: StepProcess,
+        channel: Channel,
+        [out, err]: [OwnedFd; 2],
+    ) -> io::Result<Self> {
         let receiver = pipe::Receiver::from_owned_fd;
         Ok(Self {
             process,
-            channel: Channel(BufReader::new(UnixStream::from_std(ours)?)),
+            channel,
             output: Output([receiver(out)?, receiver(err)?]),
         })
     }
@@ -81,6 +88,14 @@ impl Server {
 pub struct Channel(BufReader<UnixStream>);
 
 impl Channel {
+    /// Returns a channel, and its other end for the standard input of a process.
+    pub(super) fn open() -> io::Result<(Self, OwnedFd)> {
+        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+        ours.set_nonblocking(true)?;
+        let ours = BufReader::new(UnixStream::from_std(ours)?);
+        Ok((Self(ours), theirs.into()))
+    }
+
     /// Sends a request with open files, and returns the answer.
     ///
     /// # Errors

@@ -3,14 +3,15 @@
 //! 1. Before the first attempt of a step, a new template reads its code, and returns a [`Plan`] with imports.
 //! 2. Steps with the same owner, variables and imports share a template. If it refuses an import, another template runs
 //!    only the earlier ones.
-//! 3. The template forks the process of the attempt, which the executor then supervises like any other.
+//! 3. The template forks the process of the attempt, which the executor then supervises like any other. It can also be a
+//!    [warm process](super::warm), which then serves further attempts.
 //!
 //! After any problem, the attempt starts cold. It then reports the errors of its imports itself.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -104,6 +105,8 @@ pub struct Request<'a> {
     pub sandbox: &'a Path,
     pub children: &'a ChildProcesses,
     pub memory: &'a MemoryLimiter,
+    /// For a warm process: its end of the socket for requests.
+    pub socket: Option<BorrowedFd<'a>>,
 }
 
 /// The running process of an attempt.
@@ -366,13 +369,18 @@ impl Request<'_> {
     ) -> io::Result<Result<(StepProcess, [OwnedFd; 2]), Answer>> {
         let (program, spec) = (self.program, &self.payload.spec);
         let mut variables = split_variables(program).0;
-        variables.insert(START, "forked");
-        let is_root = Uid::effective().is_root();
+        let is_warm = self.socket.is_some();
+        if !is_warm {
+            variables.insert(START, "forked");
+        }
+        // A warm process protects the inputs of each attempt itself.
+        let protects = Uid::effective().is_root() && !is_warm;
         let request = json!({"fork": {
             "argv": program.argv,
             "root": self.layout.root(),
             "variables": variables,
-            "read_only": if is_root { &program.read_only[..] } else { &[] },
+            "is_warm": is_warm,
+            "read_only": if protects { &program.read_only[..] } else { &[] },
             "before_call": plan.before_call,
             "modules": plan.modules,
         }});
@@ -386,6 +394,7 @@ impl Request<'_> {
         };
         let mut files = vec![to_end.as_fd(), to_out.as_fd(), to_err.as_fd()];
         files.extend(cgroup.as_ref().map(AsFd::as_fd));
+        files.extend(self.socket);
         // Warnings about earlier forks must not fill the pipes.
         template.server.output.drain(|_, _| {});
         let channel = &mut template.server.channel;

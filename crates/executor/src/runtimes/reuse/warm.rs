@@ -2,9 +2,12 @@
 //!
 //! The folder has the [layout](crate::attempt::layout) of a task, and all attempts of the process use it. So the paths that the
 //! process has stored stay valid. Before each attempt, the executor removes the files that the last one has written.
+//!
+//! A [`template`] forks the process if it can, so that the processes of a step share one import.
 
 use std::collections::BTreeSet;
 use std::io;
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,13 +19,12 @@ use meson_protocol::task::TaskPayload;
 use nix::unistd::Uid;
 use serde::Serialize;
 
-use super::channel::Server;
+use super::channel::{Channel, Server};
 use super::files::{Files, Keeps};
+use super::template::{self, Lease};
 use super::{Key, Python, Reuse, Variables, idle, split_variables};
 use crate::attempt::layout::Layout;
 use crate::process::Program;
-use crate::process::children::ChildProcesses;
-use crate::process::memory::MemoryLimit;
 use crate::process::sys::can_protect_folders;
 use crate::process::usage::TickCarry;
 
@@ -114,39 +116,88 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Home {
-    /// Returns the process if it still runs and has the variables of `request`. Otherwise starts one.
+/// A process for an attempt.
+pub(crate) struct Started {
+    pub(crate) warm: WarmProcess,
+    /// What the imports of its template have written to stdout and stderr.
+    pub(crate) printed: [Vec<u8>; 2],
+    /// The template must live until the process has left its cgroup.
+    pub(crate) lease: Option<Lease>,
+}
+
+impl From<WarmProcess> for Started {
+    fn from(warm: WarmProcess) -> Self {
+        Self {
+            warm,
+            printed: Default::default(),
+            lease: None,
+        }
+    }
+}
+
+impl Reuse {
+    /// Starts a warm process. With `may_fork`, it is forked if a template can do that.
     ///
     /// # Errors
     /// The process cannot be started.
-    pub(crate) fn take_process(
+    pub(crate) async fn start_warm(
         &self,
+        attempt: template::Request<'_>,
         request: &Request<'_>,
-        task: &str,
-        children: &ChildProcesses,
-        memory: impl FnOnce() -> MemoryLimit,
-    ) -> io::Result<WarmProcess> {
-        let environment = request.environment;
-        let kept = lock(&self.process).take();
-        let kept = kept.filter(|it| it.environment == environment && it.server.process.runs());
-        if let Some(mut kept) = kept {
-            // Threads may have written this while no attempt ran.
-            kept.server.output.drain(|_, _| {});
-            kept.server.process.begin_attempt(kept.was_quiet);
-            return Ok(kept);
+        may_fork: bool,
+    ) -> io::Result<Started> {
+        if may_fork {
+            let (channel, theirs) = Channel::open()?;
+            let socket = Some(theirs.as_fd());
+            if let Some(forked) = self.fork(&template::Request { socket, ..attempt }).await {
+                let server = Server::new(forked.process, channel, forked.pipes)?;
+                return Ok(Started {
+                    warm: WarmProcess::new(server, request),
+                    printed: forked.printed,
+                    lease: Some(forked.lease),
+                });
+            }
         }
-        let mut program = request.program.clone();
+        let (spec, mut program) = (&attempt.payload.spec, attempt.program.clone());
         "meson.warm".clone_into(&mut program.argv[2]);
         program.read_only.clear();
-        Ok(WarmProcess {
-            server: Server::spawn(&program, task, children, memory())?,
-            environment,
+        let memory = attempt.memory.limit(spec.resources.mem.0);
+        let server = Server::spawn(&program, &spec.task.to_string(), attempt.children, memory)?;
+        Ok(WarmProcess::new(server, request).into())
+    }
+}
+
+impl WarmProcess {
+    fn new(server: Server, request: &Request<'_>) -> Self {
+        Self {
+            server,
+            environment: request.environment,
             attempts: 0,
             first_bytes: 0,
             bytes: 0,
             was_quiet: false,
             ticks: TickCarry::default(),
-        })
+        }
+    }
+}
+
+impl Home {
+    /// Returns the process if it still runs and has the variables of `request`. Without `may_fork`, it must not be a fork.
+    pub(crate) fn take_process(
+        &self,
+        request: &Request<'_>,
+        may_fork: bool,
+    ) -> Option<WarmProcess> {
+        let mut kept = lock(&self.process).take()?;
+        let process = &mut kept.server.process;
+        let is_allowed = may_fork || !process.is_forked();
+        if kept.environment != request.environment || !is_allowed || !process.runs() {
+            return None;
+        }
+        // Threads may have written this while no attempt ran.
+        kept.server.output.drain(|_, _| {});
+        process.begin_attempt(kept.was_quiet);
+        Some(kept)
     }
 
     pub fn end_process(&self) {
@@ -170,8 +221,6 @@ pub(crate) struct Request<'a> {
     /// Of the variables that a running process cannot take over.
     #[serde(skip)]
     environment: Key,
-    #[serde(skip)]
-    program: &'a Program,
 }
 
 impl<'a> Request<'a> {
@@ -184,7 +233,6 @@ impl<'a> Request<'a> {
             is_measured: false,
             read_only: if protects { &program.read_only } else { &[] },
             environment: Key::of(&others),
-            program,
         }
     }
 }
