@@ -74,10 +74,13 @@ def test_linux_wheel_runs_the_quick_start_behind_a_proxy(tmp_path):
     # The coordinator has a fixed port, so the test needs a network of its own. Its processes end with the shell.
     isolated = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     isolated += ["--map-root-user"] if os.getuid() else []
-    (tmp_path / "requirements.txt").touch()
-    (tmp_path / "uv.star").write_text(WITH_PACKAGES)
+    (work := tmp_path / "work").mkdir()
+    (work / "requirements.txt").touch()
+    (work / "uv.star").write_text(WITH_PACKAGES)
     script = 'ip link set lo up; python3 "$0"; meson-executor --help; mesonctl local start; mesonctl run uv.star --wait'
-    output = succeed(*isolated, "sh", "-ec", script, TESTS / "quickstart.py", cwd=tmp_path, env=env)
+    # A run above the data of the coordinator does not get it.
+    script += "; cd ~/.local; test -e share/meson/local/secret; mesonctl run -- test ! -e share/meson/local/secret"
+    output = succeed(*isolated, "sh", "-ec", script, TESTS / "quickstart.py", cwd=work, env=env)
     assert "Hello, Ada!" in output
     assert f"stopped; your runs are still in {tmp_path}" in output
 

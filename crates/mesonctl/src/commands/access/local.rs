@@ -231,6 +231,9 @@ impl Local {
     }
 
     fn spawn(&self, partition: Option<&str>) -> Result<Child, Failure> {
+        // Otherwise, a run in the home folder would send the secret and the data of this coordinator.
+        let ignored = std::fs::write(self.folder.join(".gitignore"), "*\n");
+        ignored.map_err(|error| self.failure("write", ".gitignore", &error))?;
         let log = File::create(self.log());
         let log = log.map_err(|error| self.failure("write", "mesond.log", &error))?;
         let errors = log.try_clone();
