@@ -471,7 +471,16 @@ fn step_gets_no_file_of_a_private_owner_by_its_digest() {
 
     // An owner that has the content can use it.
     let own = "a = command(run = 'cat classified.txt', files = ['classified.txt'])\nworkflow(name = 'own', params = [param('p')], flow = a)\n";
-    assert_eq!(site.finish(ml, own, "p=1").1, "succeeded");
+    let (first, state) = site.finish(ml, own, "p=1");
+    assert_eq!(state, "succeeded");
+    // A run is enough to compare its files, but only a run that the caller may see.
+    let second = site.finish(ml, SHARED, "word=a").0;
+    let compared = site.mesonctl(ml, &["compare", &first, &second]);
+    assert!(compared.contains("--- classified.txt (A)"), "{compared}");
+    let refused = site
+        .pool
+        .mesonctl(&["--token", ml, "compare", &second, &run]);
+    assert!(refused.is_err_and(|it| !it.to_string().contains("classified.txt")));
     site.mesonctl(ml, &["deploy", &site.file(own)]);
     site.mesonctl(ml, &["deploy", &site.file(&own.replace("cat", "wc"))]);
     site.mesonctl(

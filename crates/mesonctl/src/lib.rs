@@ -39,7 +39,7 @@ use crate::commands::access::{contexts, local, login, target, tokens};
 use crate::commands::admin::{backup, certs, chaos, cluster, limits, owners, pool, secrets};
 use crate::commands::data::{aliases, artifacts, checkpoint, fetch, store};
 use crate::commands::runs::{
-    self, explain, gates, logs, run_names, stacks, status, training, watch,
+    self, compare, explain, gates, logs, run_names, stacks, status, training, watch,
 };
 use crate::commands::workflows::{compile, pause, profile, registry, script, step, workflow};
 use crate::failure::Failure;
@@ -101,12 +101,14 @@ enum Command {
     Status(status::StatusArgs),
     /// Print the output of a run's steps: standard output and standard error.
     Logs(logs::LogsArgs),
-    /// Explain why a step, or every unfinished step of a run, is not running.
+    /// Explain why a run or a step has failed, or why it waits.
     Explain(explain::ExplainArgs),
     /// Compare the requested and the used resources of steps, and suggest values.
     Profile(profile::ProfileArgs),
     /// Show the curves of the metrics that the steps of a run have logged.
     Metrics(training::MetricsArgs),
+    /// Compare the parameters, results, curves and code of two runs.
+    Compare(compare::CompareArgs),
     /// Show the stacks of the running Python steps of a run. The steps continue.
     Stacks(stacks::StacksArgs),
     /// Download the newest checkpoint of a step that has not succeeded.
@@ -169,7 +171,7 @@ enum Command {
     /// Show and manage coordinators and shards.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Start and stop a coordinator on this machine. `run` and `step` start it if no cluster is configured.
+    /// Start and stop a coordinator on this machine. `run`, `step` and `submit()` in Python start it if no cluster is configured.
     #[command(subcommand)]
     Local(local::LocalCommand),
     /// Sign on with OpenID Connect (SSO), and save the token in the context.
@@ -314,6 +316,7 @@ async fn run(mut cli: Cli, otherwise: Option<Command>) -> Result<(), Failure> {
         Command::Logs(args) => logs::run(&client()?, args, json).await,
         Command::Explain(args) => explain::print(&client()?, args, json).await,
         Command::Metrics(args) => training::metrics(&client()?, &args.run, args.step, json).await,
+        Command::Compare(args) => compare::print(&client()?, args, json).await,
         Command::Stacks(args) => stacks::print(&client()?, args, json).await,
         Command::Checkpoint(args) => checkpoint::fetch(&client()?, args, json).await,
         Command::Cost(args) => training::cost(&client()?, &args.run, json).await,

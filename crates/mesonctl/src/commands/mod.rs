@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod admin;
+pub(crate) mod code_diff;
 pub(crate) mod data;
 pub(crate) mod runs;
 pub(crate) mod workflows;

@@ -43,7 +43,7 @@ pub(super) const DAILY: &[(&str, &[&str])] = &[
 pub(super) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Commands to examine runs",
-        &["explain", "history", "stacks", "profile", "cost"],
+        &["explain", "compare", "history", "stacks", "profile", "cost"],
     ),
     (
         "Commands to control runs",

@@ -1,6 +1,7 @@
 //! Commands for runs. This file lists runs and their events, and cancels, retries or deletes them.
 
 pub(crate) mod activity;
+pub(crate) mod compare;
 pub(crate) mod explain;
 pub(crate) mod failures;
 pub(crate) mod gates;

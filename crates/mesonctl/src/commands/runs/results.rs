@@ -1,12 +1,19 @@
-//! The numbers that the steps of a run have returned. `_client/run_list.py` gives them the same names.
+//! The values that the steps of a run have returned. `_client/run_list.py` gives them the same names.
 
 use std::collections::BTreeMap;
 
 use meson_core::run::view::StepView;
 use serde_json::{Value, json};
 
-/// Returns the numbers by names like `evaluate.r2`.
+/// Returns the numbers among [`all`].
 pub(crate) fn numbers(steps: &[StepView]) -> BTreeMap<String, f64> {
+    let all = all(steps).into_iter();
+    all.filter_map(|(name, value)| Some((name, number(&value)?)))
+        .collect()
+}
+
+/// Returns the values by names like `evaluate.r2`.
+pub(crate) fn all(steps: &[StepView]) -> BTreeMap<String, Value> {
     let of_step = |step: &StepView| {
         // A Python function has all that it returns in one output.
         let returned = step
@@ -18,9 +25,8 @@ pub(crate) fn numbers(steps: &[StepView]) -> BTreeMap<String, f64> {
             returned.cloned().unwrap_or_else(|| json!(step.outputs)),
         )
     };
-    let all = flat(&steps.iter().map(of_step).collect()).into_iter();
-    all.filter_map(|(name, value)| Some((name, number(&value)?)))
-        .collect()
+    let with_outputs = steps.iter().filter(|it| !it.outputs.is_empty());
+    flat(&with_outputs.map(of_step).collect())
 }
 
 fn number(value: &Value) -> Option<f64> {

@@ -1,6 +1,6 @@
 //! `mesonctl metrics` and `mesonctl cost`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::run::view::{IterationPage, RunCost, StepCost};
 use meson_protocol::api::{CurveView, RunCurves, RunDetail};
@@ -13,6 +13,9 @@ use crate::output::show;
 use crate::output::values::{digits, outputs};
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+const TITLES: [&str; 7] = [
+    "STEP", "METRIC", "CURVE", "LAST", "LOWEST", "HIGHEST", "NAN/INF",
+];
 /// The number of bars in a curve.
 const WIDTH: usize = 16;
 /// The number of iterations in one request.
@@ -101,23 +104,42 @@ pub(crate) fn curves(found: &RunCurves) -> String {
         return "no metrics; a step logs them with meson.log(step=0, loss=0.4), or in the file $MESON_METRICS"
             .to_owned();
     }
-    let titles = [
-        "STEP", "METRIC", "CURVE", "LAST", "LOWEST", "HIGHEST", "NAN/INF",
-    ];
-    let mut table = show::table(&titles).named_by(2);
-    table.add_rows(found.curves.iter().map(curve));
+    let mut table = show::table(&TITLES).named_by(2);
+    table.add_rows(found.curves.iter().map(|it| curve(it, &it.values)));
     match found.omitted {
         0 => table.to_string(),
         more => format!("{table}\nand {more} more steps or iterations"),
     }
 }
 
-fn curve(curve: &CurveView) -> [String; 7] {
+/// Returns a table in which the curves of two runs with the same name are neighbors, and have one scale.
+pub(crate) fn compared(names: [&str; 2], curves: [&[CurveView]; 2]) -> String {
+    let mut metrics = BTreeMap::<_, Vec<_>>::new();
+    for (run, curves) in names.into_iter().zip(curves) {
+        for it in curves {
+            let metric = metrics.entry((&it.step, &it.name)).or_default();
+            metric.push((run, it));
+        }
+    }
+    if metrics.is_empty() {
+        return String::new();
+    }
+    let mut table = show::table(&[&TITLES[..2], &["RUN"], &TITLES[2..]].concat()).named_by(3);
+    for both in metrics.values() {
+        let scale = Vec::from_iter(both.iter().flat_map(|it| &it.1.values).copied());
+        for (run, it) in both {
+            let mut cells = curve(it, &scale).to_vec();
+            cells.insert(2, (*run).to_owned());
+            table.add_row(cells);
+        }
+    }
+    table.to_string()
+}
+
+/// The bars span the values in `scale`.
+fn curve(curve: &CurveView, scale: &[f64]) -> [String; TITLES.len()] {
     let extreme = |values: &[f64], of: fn(f64, f64) -> f64| values.iter().copied().reduce(of);
-    let (low, high) = (
-        extreme(&curve.values, f64::min),
-        extreme(&curve.values, f64::max),
-    );
+    let (low, high) = (extreme(scale, f64::min), extreme(scale, f64::max));
     let bar = |part: &[f64]| {
         let share = (extreme(part, f64::max)? - low?) / (high? - low?).max(f64::MIN_POSITIVE);
         BARS.get((share * (BARS.len() - 1) as f64).round() as usize)
@@ -136,8 +158,8 @@ fn curve(curve: &CurveView) -> [String; 7] {
         name,
         parts.filter_map(bar).collect(),
         number(curve.last),
-        number(low),
-        number(high),
+        number(extreme(&curve.values, f64::min)),
+        number(extreme(&curve.values, f64::max)),
         match curve.not_finite {
             0 => String::new(),
             count => count.to_string(),

@@ -1,9 +1,7 @@
 //! Registered workflows: deploy, list, compare versions, schedules and backfills.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use meson_artifacts::bundle;
 use meson_core::definition::Definition;
 use meson_protocol::api::{
     BackfillStarted, DeployWorkflow, PauseWorkflow, ScheduleTimes, StartBackfill, VersionDetail,
@@ -11,11 +9,11 @@ use meson_protocol::api::{
 };
 use meson_protocol::shell::Receiver;
 use serde_json::{Value, json};
-use similar::TextDiff;
 
 use crate::api::client::Client;
-use crate::api::paths::{segment, workflow_path};
+use crate::api::paths::workflow_path;
 use crate::api::transfers::place_of;
+use crate::commands::code_diff::{self, Files};
 use crate::commands::workflows::compile::{Workflow, compile, warn};
 use crate::commands::workflows::shell::Shell;
 use crate::failure::Failure;
@@ -355,12 +353,16 @@ async fn diff(
             "workflow {name} has only one version; deploy another one first"
         )));
     };
-    let mut texts = Vec::new();
-    for number in [from, to] {
-        let version: VersionDetail = client.get(&format!("{path}/{number}"), &[]).await?;
-        texts.push(Texts::read(client, &version).await?);
-    }
-    let differences = texts[0].differences(&texts[1], from, to);
+    let read = async |number: u32| {
+        let found: VersionDetail = client.get(&format!("{path}/{number}"), &[]).await?;
+        let holder = ("workflow", found.definition.name.clone());
+        let files = Files::read(client, found.version.bundle.as_deref(), holder).await?;
+        Ok::<_, Failure>((found.definition, files))
+    };
+    let (old, new) = (read(from).await?, read(to).await?);
+    let labels = [from, to].map(|it| format!("version {it}"));
+    let differences = code_diff::of_definitions([&old.0, &new.0], &labels)?
+        + &code_diff::of_files(&[old.1, new.1], &labels)?;
     show::print(
         json,
         &json!({ "from": from, "to": to, "diff": differences }),
@@ -369,82 +371,6 @@ async fn diff(
             false => differences.clone(),
         },
     )
-}
-
-/// The definition and the unpacked files of a version.
-struct Texts {
-    definition: String,
-    files: tempfile::TempDir,
-}
-
-impl Texts {
-    async fn read(client: &Client, version: &VersionDetail) -> Result<Self, Failure> {
-        let failed = |error: String| Failure::input(format!("cannot compare the files: {error}"));
-        let files = tempfile::tempdir().map_err(|error| failed(error.to_string()))?;
-        if let Some(digest) = &version.version.bundle {
-            let workflow = segment(&version.definition.name)?;
-            let path = format!("/v1/bundles/{digest}?workflow={workflow}");
-            let folder = tempfile::tempdir().map_err(|error| failed(error.to_string()))?;
-            let packed = folder.path().join("bundle");
-            crate::api::transfers::download(client, &path, &[], &packed).await?;
-            bundle::unpack_file(&packed, files.path())
-                .map_err(|error| failed(error.to_string()))?;
-        }
-        let definition = serde_json::to_string_pretty(&version.definition);
-        Ok(Self {
-            definition: definition.map_err(|error| failed(error.to_string()))?,
-            files,
-        })
-    }
-
-    /// Returns the paths of all files, relative to the folder of the workflow.
-    fn paths(&self) -> BTreeSet<PathBuf> {
-        let mut found = BTreeSet::new();
-        let mut open = vec![self.files.path().to_owned()];
-        while let Some(folder) = open.pop() {
-            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-                let path = entry.path();
-                if path.is_dir() {
-                    open.push(path);
-                } else if let Ok(relative) = path.strip_prefix(self.files.path()) {
-                    found.insert(relative.to_owned());
-                }
-            }
-        }
-        found
-    }
-
-    fn text(&self, file: &Path) -> String {
-        let bytes = std::fs::read(self.files.path().join(file)).unwrap_or_default();
-        String::from_utf8(bytes).unwrap_or_else(|error| {
-            let digest = meson_artifacts::Digest::of(error.as_bytes());
-            format!("binary file {digest}\n")
-        })
-    }
-
-    fn differences(&self, other: &Self, from: u32, to: u32) -> String {
-        let mut pairs = vec![(
-            "definition".to_owned(),
-            self.definition.clone(),
-            other.definition.clone(),
-        )];
-        for file in self.paths().union(&other.paths()) {
-            let name = file.display().to_string();
-            pairs.push((name, self.text(file), other.text(file)));
-        }
-        let changed = pairs.iter().filter(|(_, old, new)| old != new);
-        changed
-            .map(|(name, old, new)| {
-                TextDiff::from_lines(old, new)
-                    .unified_diff()
-                    .header(
-                        &format!("{name} (version {from})"),
-                        &format!("{name} (version {to})"),
-                    )
-                    .to_string()
-            })
-            .collect()
-    }
 }
 
 pub(crate) async fn schedule(

@@ -7,7 +7,8 @@ use serde::Serialize;
 #[group(conflicts_with = "workflow")]
 #[command(next_help_heading = "Options for a command")]
 pub(crate) struct ScriptArgs {
-    /// After `--`: a command to run in a copy of the current folder, like `python train.py --lr 0.1`.
+    /// After `--`: a command like `python train.py --lr 0.1`. It runs in a copy of the current folder, unless `--in-place` or
+    /// `pyproject.toml` chooses the real one.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
     /// Print the id of the run, and do not follow the log of the command.
