@@ -2,13 +2,13 @@
 //!
 //! The steps do nothing, so the work is that of the coordinators alone.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{ops::Range, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::{FutureExt, join, try_join_all};
 use meson_core::ids::RunId;
 use meson_engine::Engine;
-use meson_harness::{history::Replica, load::compile_text};
+use meson_harness::{check::replicas::differences, load::compile_text};
 use meson_protocol::api::SubmitRun;
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
@@ -65,7 +65,8 @@ pub(super) fn run(seed: u64) -> Report {
         runs.extend(lose_machines_and_a_region(world, spread)?);
         let count = runs.len();
         world.play(|client| await_all(client, 1, runs))?;
-        check_replicas(world)?;
+        let differences = differences(&settled_replicas(world)?);
+        ensure!(differences.is_empty(), "replicas differ: {differences:?}");
         Ok(format!("{count} runs on {nodes} nodes"))
     })
 }
@@ -147,18 +148,6 @@ fn lose_machines_and_a_region(world: &mut World, spread: Spread) -> Result<Vec<R
     let runs = runs.context("a region does not work during the faults")?;
     world.heal()?;
     Ok(runs)
-}
-
-fn check_replicas(world: &mut World) -> Result<()> {
-    let (replicas, mut first) = (settled_replicas(world)?, BTreeMap::new());
-    for replica in &replicas {
-        let first: &Replica = first.entry(replica.shard).or_insert(replica);
-        ensure!(
-            (first.applied, &first.digest) == (replica.applied, &replica.digest),
-            "the replicas {first:?} and {replica:?} differ"
-        );
-    }
-    Ok(())
 }
 
 /// Submits runs to each node, and waits for their successes. Returns the runs.

@@ -18,7 +18,7 @@ mod order;
 mod orphans;
 mod predicted;
 mod recovery;
-mod replicas;
+pub mod replicas;
 #[cfg(test)]
 mod samples;
 mod schedule;

@@ -7,25 +7,31 @@ use crate::history::{History, Replica};
 
 pub(super) fn check(history: &History) -> Findings {
     let mut findings = Findings::of(Promise::SameState);
-    let mut firsts: BTreeMap<u16, &Replica> = BTreeMap::new();
-    for replica in &history.end.replicas {
-        let first = *firsts.entry(replica.shard).or_insert(replica);
-        if (first.applied, &first.digest) != (replica.applied, &replica.digest) {
-            findings.add(
-                format!("shard {}", replica.shard),
-                format!(
-                    "node {} ended with {} at {}, node {} with {} at {}",
-                    first.node,
-                    first.digest,
-                    first.applied,
-                    replica.node,
-                    replica.digest,
-                    replica.applied
-                ),
-            );
-        }
+    for (shard, difference) in differences(&history.end.replicas) {
+        findings.add(format!("shard {shard}"), difference);
     }
     findings
+}
+
+/// Describes each replica that differs from the first one of its shard.
+pub fn differences(replicas: &[Replica]) -> Vec<(u16, String)> {
+    let (mut firsts, mut found) = (BTreeMap::<u16, &Replica>::new(), Vec::new());
+    for replica in replicas {
+        let first = *firsts.entry(replica.shard).or_insert(replica);
+        if (first.applied, &first.digest) != (replica.applied, &replica.digest) {
+            let text = format!(
+                "node {} ended with {} at {}, node {} with {} at {}",
+                first.node,
+                first.digest,
+                first.applied,
+                replica.node,
+                replica.digest,
+                replica.applied
+            );
+            found.push((replica.shard, text));
+        }
+    }
+    found
 }
 
 #[cfg(test)]
