@@ -1,4 +1,4 @@
-//! Deletes the objects of one store that nothing refers to, while uploads continue. Its memory does not grow with the store.
+//! Deletes the objects of one store that nothing refers to, while uploads continue. It holds a 256th of them in memory.
 //!
 //! ```text
 //!   labels ──────────────► replaced checkpoints ─┐
