@@ -3,7 +3,7 @@ import { type Page, expect, folder, python, shell, test } from "./story";
 
 const PHONE = { width: 390, height: 844 };
 const COMMIT = "git init -q; git add .; git -c user.name=story -c user.email=story@example.com commit -qm first";
-const TRAIN = `lr=$(echo "$*" | tr -dc 0-9.); echo 1 loss $lr >> $MESON_METRICS; echo $lr > model.txt`;
+const TRAIN = `lr=$(echo "$*" | tr -dc 0-9.); printf "1 loss 1\\n2 loss $lr\\n" >> $MESON_METRICS; echo $lr > model.txt`;
 
 const commandOn = (page: Page) => page.locator(".command code").innerText();
 
@@ -28,10 +28,25 @@ test("a command runs again with its own code and variables, beside a schedule", 
     if (expected.startsWith("nightly")) await page.getByLabel("Use the deployed version").check();
     await page.getByRole("button", { name: "Start the run" }).click();
     await expect(page).not.toHaveURL(new RegExp(first));
-    // A step that has succeeded before its page opens begins with another tab.
-    await page.getByRole("tab", { name: "Log" }).click();
     await expect(page.getByText(expected)).toBeVisible();
   }
+});
+
+test("a single step opens on its curves, log and files", async ({ page }) => {
+  const name = "checkpoints/resnet50-imagenet-augmented-cosine-schedule-epoch";
+  const script = `${TRAIN}; echo 2 accuracy 0.93 >> $MESON_METRICS; echo trained; mkdir checkpoints; touch ${name}-1.pt`;
+  await page.goto(`/runs/${shell(folder({ "train.sh": script }), "mesonctl run --detach -- sh train.sh --lr 0.2")}`);
+  const file = page.getByRole("button", { name: `${name}-1.pt` });
+  await expect(page.getByRole("figure").filter({ hasText: "accuracy" })).toHaveText("accuracy0.93");
+  await expect(page.getByRole("application")).toHaveAccessibleName(/^loss/);
+  await expect(page.getByRole("log").getByText("trained")).toBeInViewport();
+  await expect(file).toBeInViewport();
+  await expect(page.getByRole("heading", { name: "Flow" })).toHaveCount(0);
+  expect((await page.getByRole("log").boundingBox())!.width).toBeGreaterThan(1100);
+  await expectAccessible(page);
+
+  await page.setViewportSize(PHONE);
+  await expect.poll(() => file.evaluate((it) => it.scrollWidth - it.clientWidth)).toBe(0);
 });
 
 test("continue a failed script with the shown command, and promote it", async ({ page }) => {
@@ -66,17 +81,23 @@ test("continue a failed script with the shown command, and promote it", async ({
 test("a search opens on its leaderboard, and any trial can be promoted", async ({ page }) => {
   const project = folder({ "train.sh": TRAIN });
   const start = "mesonctl run --detach --name rates";
-  const run = shell(project, `${start} --search lr=0.3,0.1 --minimize loss -- sh train.sh`);
+  const run = shell(project, `${start} --search lr=0.3,0.1,0.15 --minimize loss -- sh train.sh`);
   shell(project, `${start} -- sh train.sh --lr 0.2`);
   await page.goto(`/runs/${run}`);
   await expect(page.locator(".head")).toContainText("succeeded");
   const rows = page.getByRole("table", { name: "Leaderboard" }).locator("tbody tr");
-  await expect(rows).toHaveText([/best.*0\.1/, /0\.3/]);
+  await expect(rows).toHaveText([/best.*0\.1/, /0\.15/, /0\.3/]);
   await expect(rows.first()).toBeInViewport();
-  await expect(page.getByRole("application", { name: /^loss: 2 curves/ })).toBeInViewport({ ratio: 1 });
+  await expect(page.getByRole("application", { name: /^loss: 3 curves/ })).toBeInViewport({ ratio: 1 });
   await expect(page.locator(".step-view .items")).toHaveText("lr = 0.1");
+  const colorsOf = (selector: string, property: "stroke" | "backgroundColor") =>
+    page.locator(selector).evaluateAll((all, name) => all.map((it) => getComputedStyle(it)[name]), property);
+  const colors = await colorsOf(".leaderboard .swatch", "backgroundColor");
+  expect(new Set(colors).size).toBe(3);
+  expect(await colorsOf(".all .line", "stroke")).toEqual(colors.toReversed());
   await rows.last().getByRole("button").click();
   await expect(page.locator(".step-view .items")).toHaveText("lr = 0.3");
+  await expect(page.locator(".step-view")).toContainText("sh train.sh --lr=0.3");
   await page.getByRole("button", { name: "Promote…" }).click();
   expect(await promote(page, "rates@challenger")).toBe("0.3");
 

@@ -32,8 +32,6 @@ workflow(name = "spiky", flow = train)
   await page.getByLabel("Log scale").click();
   await expect(figure).toContainText("The log scale leaves out values of 0 or less");
   await expect(figure).toContainText("0.001");
-  await page.getByRole("tab", { name: "Curves" }).click();
-  await expect(page.locator(".step-view").getByRole("figure")).toContainText("1 value is NaN or infinite");
   await expect(page.locator(".time-axis")).toHaveText(/^0 s\d/);
   await expect(page.locator(".cost")).toHaveText("CostShow Cost");
   await page.getByRole("button", { name: "Show Cost" }).click();
@@ -44,6 +42,10 @@ workflow(name = "spiky", flow = train)
   await page.route("**/cost", (route) => route.fulfill({ json: { ...cost, cost: 12.5 } }));
   await page.reload();
   await expect(page.locator(".cost .figures")).toContainText("Cost12.5");
+
+  await page.locator(".step-view").getByRole("link", { name: "Train", exact: true }).click();
+  await page.getByRole("tab", { name: "Curves" }).click();
+  await expect(page.locator(".step-view").getByRole("figure")).toContainText("1 value is NaN or infinite");
 });
 
 test("a displaced step names the urgent one, also after its success", async ({ page }) => {
@@ -91,7 +93,7 @@ workflow(name = "searched", flow = trials >> best >> promote(best.net, "net@cham
   await coordinates.press("Enter");
   const opened = page.getByRole("dialog", { name: "An iteration of Train" });
   await expect(opened).toContainText("stopped early");
-  await expect(opened.getByRole("application", { name: /^loss/ })).toBeVisible();
+  await expect(opened.getByRole("figure")).toHaveText("loss3");
 
   await page.goto(`/runs/${run}`);
   await expect(page.locator(".head")).toContainText("succeeded");
@@ -110,7 +112,7 @@ workflow(name = "searched", flow = trials >> best >> promote(best.net, "net@cham
 test("compare the curves of a loop, and move an alias there and back", async ({ page }) => {
   const fit = (id: string) =>
     start(`
-fit = command(run = "echo 1 error $MESON_ITEM_N >> $MESON_METRICS", resources = {"cpus": 0.25})
+fit = command(run = "for i in 1 2; do echo $i error $MESON_ITEM_N; done >> $MESON_METRICS", resources = {"cpus": 0.25})
 pack = command(run = "echo ${id} > $MESON_ARTIFACT_RANKER", produces = artifact("ranker", id = "${id}"))
 workflow(name = "ranked", flow = for_each(over = {"n": [1, 2]}, do = fit) >> pack)
 `);
