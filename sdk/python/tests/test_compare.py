@@ -98,3 +98,14 @@ def test_code_in_place_is_never_called_equal(project):
     last = project.run("python", "flow.py")
     text = compare(project, last, last)
     assert "not all code is compared" in text and "same files" not in text
+
+
+def test_explain_folds_the_settings_that_meson_adds(project):
+    name = f"compared_{uuid.uuid4().hex}"
+    project.write({"train.py": "print(1)"})
+    run(project, name, "--", "python3", "train.py")
+    project.error("mesonctl", "run", "--name", name, "--keep", "out", "--", "false")
+    (failed, _) = json.loads(project.start("mesonctl", "--json", "runs", "--workflow", name).stdout)["items"]
+    assert "--verbose shows them" in project.start("mesonctl", "explain", failed["id"]).stdout
+    for flags in ([], ["--verbose"], ["--json"]):
+        assert ("MESON_WORKDIR" in project.start("mesonctl", "explain", failed["id"], *flags).stdout) == bool(flags)

@@ -1,5 +1,6 @@
 //! `mesonctl explain`: why steps are not running, as text.
 
+use meson_core::run::compare::Difference;
 use meson_protocol::api::{
     Explanation, GangView, HolderView, IterationCounts, RunChanges, RunDetail, RunExplanation,
     WaitingView,
@@ -21,7 +22,7 @@ pub(crate) struct ExplainArgs {
     /// Iteration of a loop, like `3`, or `2-17` in nested loops.
     #[arg(long, requires = "step")]
     iteration: Option<String>,
-    /// Also show the states of Mesos.
+    /// Also show the states of Mesos, and changes of the settings that Meson adds to steps.
     #[arg(short, long)]
     verbose: bool,
 }
@@ -41,7 +42,10 @@ pub(crate) async fn print_run(
     verbose: bool,
 ) -> Result<(), Failure> {
     let path = run_path(id)?;
-    let explanation: RunExplanation = client.get(&format!("{path}/explain"), &[]).await?;
+    let mut explanation: RunExplanation = client.get(&format!("{path}/explain"), &[]).await?;
+    if let Some(changes) = explanation.changes.as_mut().filter(|_| !json && !verbose) {
+        fold_internals(changes);
+    }
     let view: Option<RunDetail> = match explanation.state == "failed" && !json {
         true => Some(client.get(&path, &[]).await?),
         false => None,
@@ -133,6 +137,18 @@ fn run(explanation: &RunExplanation) -> String {
         text.push(format!("and {} more steps\n", explanation.more));
     }
     text.join("\n")
+}
+
+/// Replaces the changes of what Meson adds to the steps of a user by one line. See `web/src/parts/internals.ts`.
+fn fold_internals(RunChanges { changes, .. }: &mut RunChanges) {
+    let is_internal = |it: &mut Difference| {
+        let input = it.name.trim_start_matches("inputs.");
+        it.name.starts_with("env.MESON_") || matches!(input, "earlier_files" | "earlier_order")
+    };
+    if let Some(mut folded) = changes.extract_if(.., is_internal).last() {
+        "settings that Meson adds to the steps; --verbose shows them".clone_into(&mut folded.text);
+        changes.push(folded);
+    }
 }
 
 /// Shows what changed since the workflow last succeeded.
