@@ -57,7 +57,7 @@ def test_commands_differ_in_flags_files_curves_and_code(project, tmp_path_factor
     patch = diff[diff.index("--- train.py") : diff.index("--- weights.txt")]
     subprocess.run(["patch", "train.py"], input=patch, text=True, cwd=old, check=True)
     assert (old / "train.py").read_text() == (project.folder / "train.py").read_text()
-    assert "the runs have the same files" in compare(project, second, second)
+    assert "the runs have the same code" in compare(project, second, second)
 
 
 def test_results_that_round_to_the_same_digits_are_told_apart(project):
@@ -67,19 +67,36 @@ def test_results_that_round_to_the_same_digits_are_told_apart(project):
         @meson.step
         def fit(rate):
             return {{"error": 0.12345 + rate, "rows": 7}}
+        @meson.step
+        def double(rate):
+            return 2 * rate
         @meson.workflow(name="{name}")
         def flow(rate: float, depth: int = 3):
             fit(rate)
+            double.map(rate=[1, rate])
         if __name__ == "__main__":
             print(*(flow.submit(rate=rate).wait(show=False).id for rate in (1e-7, 2e-7)))
     """
     project.write({"flow.py": flow})
     runs = project.run("python", "flow.py").split()
     found = rows(compare(project, *runs))
-    assert ["rate", "1e-7", "2e-7"] in found
+    assert ["rate", "1e-07", "2e-07"] in found
+    assert ["double[1]", "2e-7", "4e-7"] in found
     assert ["fit.error", str(0.12345 + 1e-7), str(0.12345 + 2e-7)] in found
-    assert not any(row[:1] in (["depth"], ["fit.rows"]) for row in found)
+    assert not any(row[:1] in (["depth"], ["fit.rows"], ["double[0]"]) for row in found)
     assert ["fit.rows", "7", "7"] in rows(compare(project, *runs, "--verbose"))
+
+
+def test_other_data_variables_and_permissions_are_shown(project):
+    name = f"compared_{uuid.uuid4().hex}"
+    for number in (1, 2):
+        project.write({"train.sh": "true", ".gitignore": "data\nunsent*", "data/x": str(number), f"unsent{number}": ""})
+        (project.folder / "train.sh").chmod([0o644, 0o755][number - 1])
+        last = run(project, name, "--data", "data", "--env", f"SEED={number}", "--", "sh", "train.sh")
+    text = compare(project, last)
+    assert ["train.env.SEED", '"1"', '"2"'] in rows(text)
+    assert "setting train.data.data\n  A: data/" in text and "train.sh is executable only in B" in text
+    assert ".meson-" not in text and "same code" not in text
 
 
 def test_code_in_place_is_never_called_equal(project):
@@ -88,7 +105,7 @@ def test_code_in_place_is_never_called_equal(project):
         project.write({"train.py": f"print({number})"})
         last = run(project, name, "--in-place", "--", "python3", "train.py")
     text = compare(project, last)
-    assert "the code has changed between them" in text and "same files" not in text
+    assert "the code has changed between them" in text and "same code" not in text
     assert "+++" not in compare(project, run(project, name, "--", "python3", "train.py"))
     project.write({"train.py": "print(3)\n"})
     assert "+print(3)" in compare(project, run(project, name, "--in-place", "--keep-code", "--", "python3", "train.py"))
@@ -97,7 +114,7 @@ def test_code_in_place_is_never_called_equal(project):
     project.write({"flow.py": f"{flow}if __name__ == '__main__':\n    print(flow.submit().wait(show=False).id)"})
     last = project.run("python", "flow.py")
     text = compare(project, last, last)
-    assert "not all code is compared" in text and "same files" not in text
+    assert "not all code is compared" in text and "same code" not in text
 
 
 def test_explain_folds_the_settings_that_meson_adds(project):

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -53,6 +54,10 @@ impl Files {
         Ok(found)
     }
 
+    fn is_program(&self, file: &Path) -> bool {
+        fs::metadata(self.0.path().join(file)).is_ok_and(|it| it.mode() & 0o100 != 0)
+    }
+
     fn text(&self, file: &Path) -> Result<String, Failure> {
         let path = self.0.path().join(file);
         if let Ok(target) = fs::read_link(&path) {
@@ -69,15 +74,24 @@ fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::input(format!("cannot compare the files: {error}"))
 }
 
-/// Returns the diffs of all files that differ. The `labels` follow the paths in their headers.
-pub(crate) fn of_files([old, new]: &[Files; 2], labels: &[String; 2]) -> Result<String, Failure> {
+/// Returns the diffs of the wanted files that differ. The `labels` follow the paths in their headers.
+pub(crate) fn of_files(
+    [old, new]: &[Files; 2],
+    labels: &[String; 2],
+    is_wanted: impl Fn(&Path) -> bool,
+) -> Result<String, Failure> {
     let (mut all, before, after) = (String::new(), old.paths()?, new.paths()?);
-    for path in before.union(&after) {
+    for path in before.union(&after).filter(|it| is_wanted(it)) {
+        let name = path.display().to_string();
+        let are_programs = [old, new].map(|it| it.is_program(path));
         let old = before.contains(path).then(|| old.text(path)).transpose()?;
         let new = after.contains(path).then(|| new.text(path)).transpose()?;
+        if old.is_some() && new.is_some() && are_programs[0] != are_programs[1] {
+            let label = &labels[usize::from(are_programs[1])];
+            all += &format!("{name} is executable only in {label}\n");
+        }
         if old != new {
-            let texts = [old, new].map(Option::unwrap_or_default);
-            all += &unified(&path.display().to_string(), &texts, labels);
+            all += &unified(&name, &[old, new].map(Option::unwrap_or_default), labels);
         }
     }
     Ok(all)

@@ -1,6 +1,5 @@
 //! `mesonctl explain`: why steps are not running, as text.
 
-use meson_core::run::compare::Difference;
 use meson_protocol::api::{
     Explanation, GangView, HolderView, IterationCounts, RunChanges, RunDetail, RunExplanation,
     WaitingView,
@@ -139,13 +138,15 @@ fn run(explanation: &RunExplanation) -> String {
     text.join("\n")
 }
 
-/// Replaces the changes of what Meson adds to the steps of a user by one line. See `web/src/parts/internals.ts`.
+/// Returns whether Meson has added a setting or an input to a step. See `web/src/parts/internals.ts`.
+pub(super) fn is_internal(name: &str) -> bool {
+    let input = name.trim_start_matches("inputs.");
+    name.starts_with("env.MESON_") || matches!(input, "earlier_files" | "earlier_order")
+}
+
+/// Replaces their changes by one line.
 fn fold_internals(RunChanges { changes, .. }: &mut RunChanges) {
-    let is_internal = |it: &mut Difference| {
-        let input = it.name.trim_start_matches("inputs.");
-        it.name.starts_with("env.MESON_") || matches!(input, "earlier_files" | "earlier_order")
-    };
-    if let Some(mut folded) = changes.extract_if(.., is_internal).last() {
+    if let Some(mut folded) = changes.extract_if(.., |it| is_internal(&it.name)).last() {
         "settings that Meson adds to the steps; --verbose shows them".clone_into(&mut folded.text);
         changes.push(folded);
     }

@@ -14,19 +14,18 @@ pub(crate) fn numbers(steps: &[StepView]) -> BTreeMap<String, f64> {
 
 /// Returns the values by names like `evaluate.r2`.
 pub(crate) fn all(steps: &[StepView]) -> BTreeMap<String, Value> {
-    let of_step = |step: &StepView| {
-        // A Python function has all that it returns in one output.
-        let returned = step
-            .outputs
-            .get("result")
-            .filter(|_| step.outputs.len() == 1);
-        (
-            step.name.clone(),
-            returned.cloned().unwrap_or_else(|| json!(step.outputs)),
-        )
-    };
-    let with_outputs = steps.iter().filter(|it| !it.outputs.is_empty());
-    flat(&with_outputs.map(of_step).collect())
+    let each = steps.iter().map(|it| named(it.name.clone(), &it.outputs));
+    each.flatten().collect()
+}
+
+/// Returns the values in the outputs of a step or an iteration with this name.
+pub(crate) fn named(name: String, outputs: &BTreeMap<String, Value>) -> BTreeMap<String, Value> {
+    // A Python function has all that it returns in one output.
+    let returned = outputs.get("result").filter(|_| outputs.len() == 1);
+    let value = returned.cloned().unwrap_or_else(|| json!(outputs));
+    flat(&BTreeMap::from_iter(
+        (!outputs.is_empty()).then_some((name, value)),
+    ))
 }
 
 fn number(value: &Value) -> Option<f64> {

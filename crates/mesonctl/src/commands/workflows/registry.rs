@@ -362,7 +362,7 @@ async fn diff(
     let (old, new) = (read(from).await?, read(to).await?);
     let labels = [from, to].map(|it| format!("version {it}"));
     let differences = code_diff::of_definitions([&old.0, &new.0], &labels)?
-        + &code_diff::of_files(&[old.1, new.1], &labels)?;
+        + &code_diff::of_files(&[old.1, new.1], &labels, |_| true)?;
     show::print(
         json,
         &json!({ "from": from, "to": to, "diff": differences }),
