@@ -13,7 +13,8 @@ export const isInternalVariable = (name: string): boolean => name.startsWith("ME
 /** Returns whether a command line starts a program of Meson, which then calls the code of the user. */
 export const isInternalProgram = (command: string): boolean => / -m meson\.|MESON_LIB\b/.test(command);
 
-export const isInternalFile = (path: string): boolean => path.startsWith(".meson-");
+/** `.meson-modules` and `.meson-packages` have the code and the packages of the user. */
+export const isInternalFile = (path: string): boolean => /^\.meson-(?!modules\/|packages\/)/.test(path);
 
 export const isInternalTag = (name: string): boolean => name === "code_digest";
 
