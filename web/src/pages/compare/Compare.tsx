@@ -6,6 +6,7 @@ import { Empty } from "../../parts/Empty";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { formatShort } from "../../parts/Time";
+import { shortId } from "../../parts/ids";
 import { stateOf } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
 import { useFigures } from "../runs/useFigures";
@@ -121,7 +122,7 @@ function AddRun({ runs, onAdd }: { runs: RunSummary[]; onAdd: (id: string) => vo
       <option value="">Add a run…</option>
       {runs.map(({ id, created_at, state }) => (
         <option key={id} value={id}>
-          {formatShort(created_at)}, {stateOf(state).label}
+          {formatShort(created_at)}, {stateOf(state).label}, {shortId(id)}
         </option>
       ))}
     </select>
