@@ -87,6 +87,8 @@ function ofOutput(output: IOutput): Block[] {
   const image = imageOf(data);
   if (image) return [image];
   const text: Block[] = plain ? [{ kind: "text", source: shorten(plain) }] : [];
+  // The diagram of an estimator of scikit-learn needs its styles.
+  if (plain && html.includes("sk-text-repr-fallback")) return text;
   if (weightOf({ kind: "html", source: html }) > PAGE_CHARS)
     return [...text, { kind: "note", source: "The HTML of this output is too large." }];
   const needsScripts = /<(script|iframe)\b/i.test(html) || Object.keys(data).some((it) => /javascript|vnd\./.test(it));
