@@ -3,6 +3,7 @@
 `cargo xtask bench --only awaiting` prepares everything and calls it. Arguments select parts by their names.
 """
 
+import os
 import statistics
 import subprocess
 import sys
@@ -14,7 +15,7 @@ import awaiting_work as work
 
 from meson.workflows import Workflow
 
-ROUNDS = 3
+ROUNDS = int(os.environ.get("MESON_BENCH_ROUNDS", 3))
 
 
 def _seconds(function: Callable[[], object]) -> float:

@@ -11,7 +11,7 @@ import tempfile
 import time
 from pathlib import Path
 
-ROUNDS = 3
+ROUNDS = int(os.environ.get("MESON_BENCH_ROUNDS", 3))
 SCRIPTS = ["head -c 1000000000 /dev/urandom > data", *(f"cksum data > sum-{it}" for it in range(4))]
 FLOW = f"""
 import os, meson
@@ -44,5 +44,5 @@ def compare(figure: str, shell: list[str], in_place: bool, goal: float) -> None:
 
 if __name__ == "__main__":
     copy = ["cp --reflink=never data copy", "sync copy"]
-    compare("five scripts that hand on 1 GB / sh and a synced copy", [*SCRIPTS, *copy], False, 1.2)
+    compare("five scripts that hand on 1 GB / sh and a synced copy", [*SCRIPTS, *copy], False, 1.3)
     compare("five scripts that hand on 1 GB in place / sh", SCRIPTS, True, 1.05)

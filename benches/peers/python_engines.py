@@ -123,6 +123,8 @@ def on_meson(warm: bool) -> Iterator[Run]:
         flow = meson.workflow(name="bench")(lambda: each.map(list(range(count))) if count > 1 else [each(0)])
         return list(flow.submit().result)
 
+    if warm:
+        os.environ["MESON_URL"] = os.environ["MESON_BENCH_WARM_URL"]
     run(python_work.add_one, {}, 10 * CORES)
     yield run
 

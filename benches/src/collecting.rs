@@ -13,6 +13,8 @@ use tokio::time::Instant;
 use crate::cluster::Plan;
 use crate::figures::Table;
 
+const FREE: [&str; 5] = ["store", "free", "--yes", "--timeout", "3600"];
+
 pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let (dev, most) = (Dev::start(&[]), (1e6 * plan.work) as u64);
     let (blobs, pid) = (dev.data().join("store/blobs/sha256"), dev.pid());
@@ -21,7 +23,7 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
         add_objects(&blobs, std::mem::replace(&mut objects, size)..size)?;
         reset_peak_memory(pid.cast_signed());
         let began = Instant::now();
-        let freed = dev.try_json(&["store", "free", "--yes", "--timeout", "3600"])?;
+        let freed = dev.try_json(&FREE)?;
         let seconds = began.elapsed().as_secs_f64();
         ensure!(freed["kept_bytes"] == size, "objects were missed: {freed}");
         let peak = peak_memory(pid.cast_signed()).context("the coordinator has ended")?;
@@ -47,6 +49,17 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
             tenth.0
         ),
         "at most 12",
+    );
+    reset_peak_memory(pid.cast_signed());
+    let began = Instant::now();
+    let freed = dev.try_json(&[&FREE[..], &["--older-than", "0s"]].concat())?;
+    let seconds = began.elapsed().as_secs_f64();
+    ensure!(freed["freed_bytes"] == most, "objects were missed: {freed}");
+    let peak = peak_memory(pid.cast_signed()).context("the coordinator has ended")?;
+    table.add(
+        "deletion of all these objects: time, and peak memory",
+        format!("{seconds:.0} s, {:.0} MB", peak as f64 / 1e6),
+        "",
     );
     Ok(())
 }

@@ -243,6 +243,7 @@ impl Site {
 fn transfers(table: &mut Table, what: &str, files: (u64, u64), rounds: u32) -> anyhow::Result<()> {
     // For up and down: Meson, rclone, s5cmd.
     let mut times: [[Vec<Duration>; 3]; 2] = Default::default();
+    let mut copies = Vec::new();
     for _ in 0..rounds {
         let site = Site::start()?;
         let (source, copy) = (site.path("source"), site.path("copy"));
@@ -254,6 +255,7 @@ fn transfers(table: &mut Table, what: &str, files: (u64, u64), rounds: u32) -> a
         })?;
         times[0][0].push(up);
         times[1][0].push(site.download(&artifact, "")?);
+        copies.push(site.download(&artifact, "")?);
         let (source, to) = (
             format!("{}/", source.display()),
             format!("{}/", copy.display()),
@@ -296,6 +298,9 @@ fn transfers(table: &mut Table, what: &str, files: (u64, u64), rounds: u32) -> a
             "0.9",
         );
     }
+    // The peers write each file once. Meson writes it to its cache, and then copies it for the step.
+    let figure = format!("{what}: the part of Meson's download that is a copy from its cache");
+    table.add(figure, seconds(quantile(&mut copies, 0.5)), "");
     Ok(())
 }
 

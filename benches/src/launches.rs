@@ -35,25 +35,33 @@ const STAGES: [(&str, &str); 4] = [
 /// When an iteration has reached each stage.
 type Times = BTreeMap<String, Timestamp>;
 
-/// Adds the time of a step that does nothing. Kubernetes reports only the end of such a short process.
+/// Adds the time of a step that does nothing.
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let dev = Dev::start(&[]);
-    let on_mesos = whole(&run(&dev, "true")?);
+    add_steps(table, "Mesos", &run(&dev, "true")?);
     whole_runs(table, &dev)?;
     drop(dev);
-    table.add("a step that does nothing, on Mesos", ms(on_mesos), "");
     let Some(cluster) = Kubernetes::start() else {
         table.add(
-            "the same on Kubernetes",
+            "a step on Kubernetes",
             "not measured; it needs Kubernetes",
             "",
         );
         return Ok(());
     };
     let pool = cluster.pool("default", "default", "admin");
-    let there = whole(&run(&Dev::with_pools_at(&cluster.host(), &pool), "true")?);
-    table.add("the same on Kubernetes", ms(there), "");
+    let dev = Dev::with_pools_at(&cluster.host(), &pool);
+    add_steps(table, "Kubernetes", &run(&dev, "true")?);
     Ok(())
+}
+
+/// The first step starts an executor or a Pod, and the others use it again. The history has whole milliseconds.
+fn add_steps(table: &mut Table, pool: &str, steps: &[Times]) {
+    for (which, steps) in [("the first", &steps[..1]), ("a later", &steps[1..])] {
+        let took = median(steps, "attempt_started", "step_ended").as_millis();
+        let figure = format!("{which} step that does nothing, on {pool}");
+        table.add(figure, format!("{took} ms"), "");
+    }
 }
 
 /// Adds the times of whole runs on a warm agent, as a user sees them.
@@ -102,10 +110,6 @@ pub(crate) fn trace(table: &mut Table) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn whole(steps: &[Times]) -> Duration {
-    median(steps, "attempt_started", "step_ended")
-}
-
 fn median(steps: &[Times], from: &str, to: &str) -> Duration {
     let took = steps.iter().filter_map(|times| {
         let (from, to) = (times.get(from)?, times.get(to)?);
@@ -134,5 +138,7 @@ fn run(dev: &Dev, command: &str) -> anyhow::Result<Vec<Times>> {
         "{} of {STEPS} steps ran",
         steps.len()
     );
-    Ok(steps.into_values().collect())
+    let mut steps = Vec::from_iter(steps.into_values());
+    steps.sort_by_key(|it| it.get("attempt_started").map(|it| it.0));
+    Ok(steps)
 }

@@ -4,7 +4,7 @@
 //! * [`offers`]: broker and Mesos master in simulated time, under mixed load and with 10,000 agents.
 //! * [`engine`]: no-op steps in one process, with a real log.
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
-//! * [`python`]: Python functions beside plain processes, Ray and Dask.
+//! * [`python`]: Python functions beside plain processes, Ray and Dask, and a `map` with ten times the items.
 //! * [`observing`]: the same functions with and without records of their reads. [`reuse`]: the comparison of these records.
 //! * [`workers`]: many short steps on Slurm and on Kubernetes.
 //! * [`slurm`]: the wait on a busy Slurm, beside submitit.
@@ -37,6 +37,7 @@ mod launches;
 mod matching;
 mod observing;
 mod offers;
+mod origin;
 mod outages;
 mod peers;
 mod previous;
@@ -55,7 +56,7 @@ mod workflows;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use clap::Parser;
 use meson_benches::pages;
 use meson_benches::results::{Results, Run};
@@ -68,13 +69,14 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 37] = [
+const PARTS: [&str; 38] = [
     "matching",
     "offers",
     "scale",
     "engine",
     "launches",
     "python",
+    "items",
     "observing",
     "reuse",
     "workers",
@@ -118,7 +120,24 @@ const LINKED: [&str; 6] = [
     "retention",
 ];
 
-/// Measures Meson. Each part replaces its figures in benches/results.json, docs/speed.md and README.md.
+/// These parts repeat all their measurements for `--rounds`.
+const REPEATED: [&str; 13] = [
+    "python",
+    "observing",
+    "slurm",
+    "transfers",
+    "awaiting",
+    "chains",
+    "spark",
+    "cluster",
+    "regions",
+    "distance",
+    "capacity",
+    "failover",
+    "peers",
+];
+
+/// Measures Meson. Each part replaces its figures in benches/results.json and in the manual.
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
@@ -155,7 +174,7 @@ struct Options {
     /// builds the release in chaos/previous-release.
     #[arg(long, value_name = "DIR", conflicts_with = "trace")]
     previous: Option<PathBuf>,
-    /// Generate the tables of the manual from benches/results.json. Measures nothing.
+    /// Generate the tables and plots of the manual from benches/results.json. Measures nothing.
     #[arg(long, exclusive = true)]
     pages: bool,
     /// Measure this part in this process.
@@ -179,7 +198,6 @@ fn main() -> anyhow::Result<()> {
     if options.trace {
         return measure_programs("trace", &bin).map(drop);
     }
-    let release = release(&bin)?;
     let own = std::env::current_exe()?.parent() == Some(bin.as_path());
     for part in selected(&options.only, own && options.previous.is_none())? {
         if let Some(previous) = &options.previous {
@@ -187,17 +205,27 @@ fn main() -> anyhow::Result<()> {
             previous::compare(programs, options.rounds, |it| measure_programs(part, it))?;
             continue;
         }
-        let run = Run {
-            release: release.clone(),
-            cores: std::thread::available_parallelism()?.get(),
-            command: command(part, &options),
-            copied: false,
-            tables: measure_programs(part, &bin)?,
-        };
-        if options.work != 1.0 || (own && cfg!(debug_assertions)) {
-            println!("{part} is not saved: the manual needs a release build and --work 1");
+        // Other programs have an unknown commit.
+        if options.work != 1.0 || !own || cfg!(debug_assertions) {
+            measure_programs(part, &bin)?;
+            println!(
+                "{part} is not saved: the manual needs an optimized build, --work 1 and no --bin"
+            );
             continue;
         }
+        let run = Run {
+            release: origin::release(&bin)?,
+            commit: Some(origin::commit()?),
+            profile: origin::profile(&bin),
+            rounds: match part {
+                "outages" => outages::TRIALS,
+                _ if REPEATED.contains(&part) => options.rounds,
+                _ => 1,
+            },
+            cores: std::thread::available_parallelism()?.get(),
+            command: command(part, &options),
+            tables: measure_programs(part, &bin)?,
+        };
         let mut results = Results::read(&root())?;
         results.replace(part, run)?;
         pages::publish(&root(), &results)?;
@@ -220,16 +248,6 @@ fn selected(only: &[String], own: bool) -> anyhow::Result<Vec<&str>> {
         bail!("cannot measure {part} with other programs: it runs inside `bench`; leave it out");
     }
     Ok(only.iter().map(String::as_str).collect())
-}
-
-/// Returns the version of the programs in a folder.
-fn release(bin: &Path) -> anyhow::Result<String> {
-    let mesond = bin.join("mesond");
-    let problem = || format!("cannot read the version of {}", mesond.display());
-    let output = Command::new(&mesond).arg("--version").output();
-    let printed = String::from_utf8(output.with_context(problem)?.stdout)?;
-    let version = printed.strip_prefix("mesond ").with_context(problem)?;
-    Ok(version.trim().to_owned())
 }
 
 /// Returns the command that repeats a part, without the folders of this machine.
@@ -290,6 +308,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "engine" => engine::measure(table, data)?,
         "launches" => launches::measure(table)?,
         "python" => python::measure(table, plan)?,
+        "items" => python::measure_items(table, plan)?,
         "observing" => observing::measure(table, plan)?,
         "reuse" => reuse::measure(table, plan)?,
         "workers" => workers::measure(table)?,
@@ -301,7 +320,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "project" => project::measure(table, plan)?,
         "chaos" => chaos::measure(table, plan)?,
         "batches" => batches::measure(table, plan)?,
-        "training" | "dynamic" | "awaiting" | "chains" => scripts::measure(part, table)?,
+        "training" | "dynamic" | "awaiting" | "chains" => scripts::measure(part, table, plan)?,
         "spark" => spark::measure(table, plan)?,
         "torch" => torch::measure(table)?,
         "history" => history::measure(table, data, options.runs)?,

@@ -60,6 +60,11 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
         let ratio = format!("{:.2}", of(ours)? / of(other)?);
         table.add(format!("{work}: {ours} / {other}"), ratio, goal);
     }
+    Ok(())
+}
+
+/// Adds how the cost of a `map` grows with its items.
+pub(crate) fn measure_items(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     for source in ["parameter", "result", "constant"] {
         let items = |count: f64| map_items(source, (count * plan.work).ceil() as u32);
         let (few, many) = (items(500.0)?, items(5_000.0)?);
@@ -124,8 +129,10 @@ pub(crate) fn script(name: impl AsRef<OsStr>, dev: &Dev) -> anyhow::Result<Comma
 
 /// Adds a time for each work and engine. All engines are new, so each must import the libraries.
 fn round(times: &mut BTreeMap<(String, String), Vec<Duration>>, plan: &Plan) -> anyhow::Result<()> {
-    let dev = Dev::start(&[]);
-    let command = script("python_engines.py", &dev)?;
+    // Otherwise, warm steps could get the templates of the other steps.
+    let (dev, for_warm) = (Dev::start(&[]), Dev::start(&[]));
+    let mut command = script("python_engines.py", &dev)?;
+    command.env("MESON_BENCH_WARM_URL", for_warm.url());
     compare(command, plan, |[work, engine, seconds]| {
         println!("{work}: {engine}: {seconds} s");
         let times = times.entry((work.to_owned(), engine.to_owned()));

@@ -11,19 +11,23 @@ use crate::table::{Table, without_version};
 
 const FILE: &str = "benches/results.json";
 
-/// The runs of each part. A part has more than one run only if its figures are copied.
+/// The last run of each part.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Results(pub(crate) BTreeMap<String, Vec<Run>>);
+pub struct Results(pub(crate) BTreeMap<String, Run>);
 
 /// All figures of one run of a part.
 #[derive(Serialize, Deserialize)]
 pub struct Run {
     /// The version that the measured `mesond` reports.
     pub release: String,
+    /// `None`: the run has not recorded it.
+    pub commit: Option<String>,
+    /// The profile of Cargo for the measured programs.
+    pub profile: String,
+    /// Each figure is from at least this many measurements.
+    pub rounds: u32,
     pub cores: usize,
     pub command: String,
-    /// Whether the figures are from the manual of that release. They may then be from several runs.
-    pub copied: bool,
     pub tables: Vec<Table>,
 }
 
@@ -40,19 +44,41 @@ impl Results {
         fs::write(root.join(FILE), text).with_context(|| format!("cannot write {FILE}"))
     }
 
+    pub(crate) fn of(&self, part: &str) -> anyhow::Result<&Run> {
+        let run = self.0.get(part);
+        run.with_context(|| format!("the part {part:?} has no results; measure it"))
+    }
+
     /// Replaces all figures of a part. Fails if its comparison would lose a row or a peer.
     pub fn replace(&mut self, part: &str, run: Run) -> anyhow::Result<()> {
-        for old in self.0.get(part).into_iter().flatten() {
-            if let Some((work, engine)) = old.compared().difference(&run.compared()).next() {
-                bail!("cannot save {part}: {FILE} has {work:?} on {engine}; measure that too");
-            }
+        if let Some(old) = self.0.get(part)
+            && let Some((work, engine)) = old.compared().difference(&run.compared()).next()
+        {
+            bail!("cannot save {part}: {FILE} has {work:?} on {engine}; measure that too");
         }
-        self.0.insert(part.to_owned(), vec![run]);
+        self.0.insert(part.to_owned(), run);
         Ok(())
     }
 }
 
 impl Run {
+    /// Says how the figures were measured.
+    pub(crate) fn origin(&self) -> String {
+        let Self {
+            release,
+            profile,
+            rounds,
+            cores,
+            command,
+            ..
+        } = self;
+        let commit = self.commit.as_deref().unwrap_or("not recorded");
+        let plural = if *rounds == 1 { "" } else { "s" };
+        format!(
+            "`{command}`, {rounds} round{plural} on {cores} cores. Meson {release}, commit {commit}, profile `{profile}`"
+        )
+    }
+
     fn compared(&self) -> BTreeSet<(&str, &str)> {
         let tables = self.tables.iter().filter(|it| it.compares);
         let cells = tables.flat_map(Table::cells);
@@ -70,9 +96,11 @@ mod tests {
         let cells = ["Meson", peer].map(|it| [work, it, "1 s"].map(str::to_owned));
         Run {
             release: release.to_owned(),
+            commit: None,
+            profile: String::new(),
+            rounds: 1,
             cores: 2,
             command: String::new(),
-            copied: false,
             tables: vec![Table::comparison(&cells).unwrap()],
         }
     }
@@ -85,7 +113,7 @@ mod tests {
         results.replace("a", run("2", "fits", "Ray 3.0")).unwrap();
         assert!(results.replace("a", run("3", "fits", "Dask")).is_err());
         assert!(results.replace("a", run("3", "sums", "Ray")).is_err());
-        let releases = results.0.values().flatten().map(|it| it.release.as_str());
+        let releases = results.0.values().map(|it| it.release.as_str());
         assert_eq!(Vec::from_iter(releases), ["2", "1"]);
     }
 }

@@ -3,12 +3,14 @@
 use anyhow::{Context, ensure};
 use meson_tests::Dev;
 
+use crate::cluster::Plan;
 use crate::figures::Table;
 use crate::python::script;
 
-pub(crate) fn measure(part: &str, table: &mut Table) -> anyhow::Result<()> {
+pub(crate) fn measure(part: &str, table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let dev = Dev::start(&[]);
     let output = script(format!("{part}.py"), &dev)?
+        .env("MESON_BENCH_ROUNDS", plan.rounds.to_string())
         .env("OMP_NUM_THREADS", "1")
         .env("MLFLOW_DISABLE_TELEMETRY", "true")
         .stderr(std::process::Stdio::inherit())

@@ -4,7 +4,7 @@ use anyhow::{bail, ensure};
 use serde::{Deserialize, Serialize};
 
 /// Figures with their units. The first cell of each row is its name.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Table {
     /// Whether the columns are engines, with Meson first. The figures of a row then have the same unit.
     #[serde(default)]
@@ -77,12 +77,14 @@ impl Table {
     }
 }
 
+/// Returns the first number in a figure.
+pub fn number(figure: &str) -> Option<f64> {
+    let mut words = figure.split(|it: char| !matches!(it, '0'..='9' | '.' | ','));
+    words.find_map(|word| word.replace(',', "").parse().ok())
+}
+
 /// Divides the first numbers of two figures. Returns `None` if a number is missing or 0.
 pub fn ratio(figure: &str, base: &str) -> Option<f64> {
-    let number = |text: &str| {
-        let mut words = text.split(|it: char| !matches!(it, '0'..='9' | '.' | ','));
-        words.find_map(|word| word.replace(',', "").parse::<f64>().ok())
-    };
     Some(number(figure)? / number(base)?).filter(|it| it.is_normal())
 }
 

@@ -30,7 +30,7 @@ const COPIES: usize = 512;
 /// Milliseconds between the starts of two copies.
 const INTERVAL_MS: u64 = 100;
 /// The history grows in this number of parts. Real runs follow each part.
-const PARTS: usize = 10;
+const PARTS: usize = 4;
 /// How often each request is measured.
 const ROUNDS: usize = 50;
 const PAGE: usize = 50;
@@ -132,15 +132,15 @@ async fn grow(
             run_once(bench, number).await?;
             times.push(started.elapsed());
         }
-        let figure = format!("{stored} finished runs: a new run, disk, memory");
-        let values = format!(
-            "{}, {:.0} MB, {:.0} MB",
-            ms(quantile(&mut times, 0.5)),
-            bench.disk_mb()?,
-            memory_mb(std::process::id().cast_signed(), resident_memory)
-                .context("cannot read the memory of this process")?
-        );
-        table.add(figure, values, "same time");
+        let memory = memory_mb(std::process::id().cast_signed(), resident_memory)
+            .context("cannot read the memory of this process")?;
+        for (figure, value) in [
+            ("time of a new run", ms(quantile(&mut times, 0.5))),
+            ("data folder", format!("{:.0} MB", bench.disk_mb()?)),
+            ("memory", format!("{memory:.0} MB")),
+        ] {
+            table.add(format!("{figure}, {stored} runs"), value, "");
+        }
     }
     Ok(())
 }

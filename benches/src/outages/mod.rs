@@ -19,7 +19,7 @@ use nix::sys::signal::Signal;
 use crate::cluster::Plan;
 use crate::figures::{Table, quantile};
 
-const TRIALS: f64 = 20.0;
+pub(crate) const TRIALS: u32 = 20;
 /// A fault lasts at least this long, and until all work continues.
 const FAULT: Duration = Duration::from_secs(5);
 
@@ -149,7 +149,7 @@ fn compare<E: Engine>(
     marks.wait_beyond(now());
     for (fault, name) in FAULTS {
         let mut pauses = Vec::new();
-        for number in 0..(TRIALS * plan.work).ceil() as usize {
+        for number in 0..(f64::from(TRIALS) * plan.work).ceil() as usize {
             let of_each = trial(&mut engine, marks, fault, number % 3)?;
             println!(
                 "{}, {name} of node {}: {of_each:.2?}",

@@ -59,7 +59,7 @@ fn manual_leads_from_bare_machines_to_the_first_pipeline() {
 
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
     let pipeline = readme
-        .split("```python\n")
+        .split("# file: pipeline.py\n")
         .nth(1)
         .unwrap()
         .split("```")
