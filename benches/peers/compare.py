@@ -35,6 +35,8 @@ ROOT = HERE.parent.parent
 WORK = float(os.environ.get("MESON_BENCH_WORK", 1))
 # A workload is repeated with four times the size until it takes this long.
 LEAST_SECONDS = 2 * WORK
+# A workflow file cannot have a much longer list.
+MOST_SIZE = 100_000
 # An engine that has not continued a run by then does not continue it by itself.
 GIVE_UP_SECONDS = 30
 CRASH_STEPS = 400
@@ -325,7 +327,7 @@ def measure(engine, workload):
     """Repeats a workload with a larger size until it takes long enough."""
     size, unit = WORKLOADS[workload]
     size = max(1, round(size * WORK))
-    while (seconds := engine.run(workload, size)) < LEAST_SECONDS:
+    while (seconds := engine.run(workload, size)) < LEAST_SECONDS and 4 * size <= MOST_SIZE:
         size *= 4
     steps = size * (STEPS if workload == "many" else 1)
     return f"{seconds / steps * 1000:.2f} ms" if unit == "ms" else f"{steps / seconds:,.0f}/s"
