@@ -201,6 +201,9 @@ impl RunActor {
         self.update_slot(ctx);
         let effects = self.run.effects(&batch.events, self.seed.node.now());
         self.apply_effects(effects, batch.first_end, ctx);
+        if !self.run.has_ended() {
+            self.use_room(ctx);
+        }
         self.process_inbox(ctx);
     }
 

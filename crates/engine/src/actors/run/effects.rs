@@ -17,7 +17,7 @@ use super::RunActor;
 use super::loaded::AttemptWork;
 use crate::actors::step::{self, ChildRunActor, KillStep, SignalActor, StepActor, StepSeed};
 
-/// Pause before the actors of waiting attempts are started.
+/// Each commit starts the actors of waiting attempts. If none follows the end of an actor, a timer does after this time.
 const START_WAITING_AFTER: Duration = Duration::from_millis(100);
 /// Pause before a failed announcement is repeated.
 const ANNOUNCE_AGAIN: Duration = Duration::from_secs(1);
@@ -164,10 +164,8 @@ impl RunActor {
             // The attempt already has an actor, or the run's actor is stopping.
             Ok(()) | Err(StartError::Duplicate { .. } | StartError::Closed { .. }) => {}
             Err(StartError::TooMany { .. }) => {
-                if self.waiting.is_empty() {
-                    ctx.run_later(START_WAITING_AFTER, Self::start_waiting);
-                }
                 self.waiting.push_back((instance.clone(), attempt));
+                self.start_waiting_later(ctx);
             }
         }
     }
@@ -199,8 +197,24 @@ impl RunActor {
         });
     }
 
-    /// Starts actors of waiting attempts until there is no more room.
+    fn start_waiting_later(&mut self, ctx: &mut Context<Self>) {
+        if !std::mem::replace(&mut self.awaits_room, true) {
+            ctx.run_later(START_WAITING_AFTER, |actor, ctx| {
+                actor.awaits_room = false;
+                actor.start_waiting(ctx);
+            });
+        }
+    }
+
+    /// Calls [`Self::use_room`], and decides the inputs in the inbox.
     pub(super) fn start_waiting(&mut self, ctx: &mut Context<Self>) {
+        self.use_room(ctx);
+        // Attempts without an actor add inputs too.
+        self.process_inbox(ctx);
+    }
+
+    /// Starts actors of waiting attempts until there is no more room.
+    pub(super) fn use_room(&mut self, ctx: &mut Context<Self>) {
         if self.waits_for_slot() {
             return;
         }
@@ -223,12 +237,10 @@ impl RunActor {
             }
         }
         if !self.waiting.is_empty() {
-            ctx.run_later(START_WAITING_AFTER, Self::start_waiting);
+            self.start_waiting_later(ctx);
         } else if std::mem::take(&mut self.has_more) {
             self.inbox.push_internal(Input::Continue);
         }
-        // Attempts without an actor add inputs too.
-        self.process_inbox(ctx);
     }
 
     /// Stops an attempt. It may have no actor yet, if it was started under an earlier leader.

@@ -173,6 +173,8 @@ pub(super) struct RunActor {
     waiting: VecDeque<(Instance, Attempt)>,
     /// Loops can start more iterations, and do so when no attempt waits for its actor.
     has_more: bool,
+    /// Whether a timer will start the waiting attempts.
+    awaits_room: bool,
     /// The part of the metric for waiting steps that this actor has added.
     counted_backlog: i64,
     /// A timer will report changed backlogs to their brokers.
@@ -244,6 +246,7 @@ async fn build(seed: RunSeed, scope: Scope) -> Result<RunActor, BoxError> {
         killing: BTreeSet::new(),
         waiting: VecDeque::new(),
         has_more: false,
+        awaits_room: false,
         counted_backlog: 0,
         recounts: false,
         slot: None,
