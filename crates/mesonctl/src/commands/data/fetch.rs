@@ -12,8 +12,8 @@ use serde_json::Value;
 use crate::api::client::Client;
 use crate::api::paths::{run_path, valid_name};
 use crate::commands::data::artifacts::{self, NamedVersion};
+use crate::commands::runs::results;
 use crate::commands::runs::run_names;
-use crate::commands::workflows::step;
 use crate::failure::Failure;
 
 /// The default place of downloads. Git ignores it, so the next run does not send them as a part of the project.
@@ -188,7 +188,7 @@ async fn outputs_of(
     step: &str,
     iteration: &str,
 ) -> Result<BTreeMap<String, Value>, Failure> {
-    let all = step::iterations(client, run, step).await?;
+    let all = results::iterations(client, run, step).await?;
     let own = all.into_iter().find(|it| it.iteration == iteration);
     own.map(|it| it.outputs).ok_or_else(|| {
         Failure::input(format!(

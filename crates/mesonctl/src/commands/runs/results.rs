@@ -2,8 +2,36 @@
 
 use std::collections::BTreeMap;
 
-use meson_core::run::view::StepView;
+use meson_core::run::view::{IterationPage, IterationView, StepView};
 use serde_json::{Value, json};
+
+use crate::api::client::Client;
+use crate::api::paths::{run_path, valid_name};
+use crate::failure::Failure;
+
+/// Number of iterations in a response.
+const PAGE: usize = 1_000;
+
+/// Returns all iterations of a step, with their outputs.
+pub(crate) async fn iterations(
+    client: &Client,
+    run: &str,
+    step: &str,
+) -> Result<Vec<IterationView>, Failure> {
+    let path = format!("{}/steps/{}/iterations", run_path(run)?, valid_name(step)?);
+    let mut all = Vec::new();
+    let mut after = None;
+    loop {
+        let mut query = vec![("limit", PAGE.to_string())];
+        query.extend(after.map(|after| ("after", after)));
+        let page: IterationPage = client.get(&path, &query).await?;
+        all.extend(page.items);
+        after = page.next;
+        if after.is_none() {
+            return Ok(all);
+        }
+    }
+}
 
 /// Returns the numbers among [`all`].
 pub(crate) fn numbers(steps: &[StepView]) -> BTreeMap<String, f64> {

@@ -5,14 +5,15 @@ use std::path::PathBuf;
 
 use meson_core::alone;
 use meson_core::definition::Definition;
-use meson_core::run::view::{IterationPage, IterationView};
+use meson_core::run::view::IterationView;
 use meson_protocol::api::RunDetail;
 use serde_json::Value;
 
 use crate::api::client::Client;
-use crate::api::paths::{run_path, valid_name};
+use crate::api::paths::run_path;
 use crate::commands::runs::gates::{parameter, value};
 use crate::commands::runs::logs::{self, LogFilter};
+use crate::commands::runs::results::iterations;
 use crate::commands::runs::run_names;
 use crate::commands::runs::takeover::Printed;
 use crate::commands::runs::watch;
@@ -20,9 +21,6 @@ use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Params;
 use crate::commands::workflows::workflow::{self, SubmitOptions};
 use crate::failure::Failure;
-
-/// Number of iterations in a response.
-const PAGE: usize = 1_000;
 
 #[derive(clap::Args)]
 pub(crate) struct StepArgs {
@@ -183,24 +181,4 @@ async fn output(
         .iter()
         .map(|it| it.outputs.get(output).cloned().unwrap_or_default());
     Ok(Some(values.collect()))
-}
-
-pub(crate) async fn iterations(
-    client: &Client,
-    run: &str,
-    step: &str,
-) -> Result<Vec<IterationView>, Failure> {
-    let path = format!("{}/steps/{}/iterations", run_path(run)?, valid_name(step)?);
-    let mut all = Vec::new();
-    let mut after = None;
-    loop {
-        let mut query = vec![("limit", PAGE.to_string())];
-        query.extend(after.map(|after| ("after", after)));
-        let page: IterationPage = client.get(&path, &query).await?;
-        all.extend(page.items);
-        after = page.next;
-        if after.is_none() {
-            return Ok(all);
-        }
-    }
 }

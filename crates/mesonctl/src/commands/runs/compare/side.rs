@@ -12,7 +12,6 @@ use crate::api::client::Client;
 use crate::api::paths::run_path;
 use crate::commands::runs::run_names::{Purpose, resolve};
 use crate::commands::runs::{explain, results};
-use crate::commands::workflows::step::iterations;
 use crate::failure::Failure;
 use crate::output::show;
 
@@ -60,7 +59,7 @@ impl Side {
                 None => {}
                 Some(total) if total > MOST_ITERATIONS => large_loops.push(step.name.clone()),
                 Some(_) => {
-                    for it in iterations(client, &id, &step.name).await? {
+                    for it in results::iterations(client, &id, &step.name).await? {
                         let name = format!("{}[{}]", step.name, it.iteration);
                         results.extend(results::named(name, &it.outputs));
                     }
