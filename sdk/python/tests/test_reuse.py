@@ -133,6 +133,25 @@ def test_changed_package_is_imported_again(project: Project, warm: bool) -> None
     assert sweep(project, code, "VERSION = 22") == [22] * 3
 
 
+def test_warm_fork_notices_a_change_after_the_import_of_its_template(project: Project) -> None:
+    code = """
+        @step
+        def edit():
+            import library
+            with open(library.__file__, "w") as file:
+                file.write("VERSION = 22")
+            return 0
+        @step(warm=True)
+        def fit(n, edited):
+            import library
+            return library.VERSION
+    """
+    last = "fit.partial(edited=0 if os.path.exists(os.environ['IMPORTS']) else edit()).map"
+    sweep(project, code, "VERSION = 1", last)
+    project.write({"imports": ""})
+    assert sweep(project, code, None, last) == [22] * 3
+
+
 def test_table_has_the_library_of_a_cold_start(project: Project) -> None:
     steps = """
         def create():

@@ -66,7 +66,7 @@ pub(super) async fn run(
         };
         match ended {
             Ok(Answer::Outdated) if warm.attempts > 0 => {}
-            Ok(Answer::Cold(_)) if may_fork => may_fork = false,
+            Ok(Answer::Outdated | Answer::Cold(_)) if may_fork => may_fork = false,
             _ => break (warm, ended),
         }
     };

@@ -243,7 +243,7 @@ class Template:
         if request["is_warm"]:
             from .warm import serve
 
-            serve(step, needs_cold_start)
+            serve(step, self._sources, needs_cold_start)
         else:
             step.run(lambda: self._start_cold(request) if needs_cold_start() else None)
 

@@ -20,11 +20,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-def serve(step: call.Call, needs_cold_start: Callable[[], bool] | None = None) -> None:
-    """Answers the requests on standard input. `needs_cold_start` is called once, before the first call."""
+def serve(step: call.Call, imported: Sources | None = None, needs_cold_start: Callable[[], bool] | None = None) -> None:
+    """Answers the requests on standard input.
+
+    A fork passes the files that its template has `imported`. `needs_cold_start` is called once, before the first call.
+    """
     channel = Channel()
     pid, files = os.getpid(), ImportedFiles(os.environ["MESON_SANDBOX"])
-    sources = Sources(os.environ["MESON_SANDBOX"])
+    sources = Sources(os.environ["MESON_SANDBOX"], imported)
     activity = Activity()
 
     def before_call() -> None:
@@ -64,6 +67,10 @@ def serve(step: call.Call, needs_cold_start: Callable[[], bool] | None = None) -
         channel.send(b'"quiet"' if request.get("is_measured") and activity.is_quiet() else b'"done"')
 
 
-if __name__ == "__main__":
+def main() -> None:
     call.handle_signals()
     serve(call.Call(sys.argv[1:]))
+
+
+if __name__ == "__main__":
+    main()

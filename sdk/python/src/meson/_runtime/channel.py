@@ -100,14 +100,14 @@ def namespace(module: object) -> dict[str, Any]:
 class Sources:
     """Notices changes of the imported files, and of the folders in which Python finds packages."""
 
-    def __init__(self, own: str) -> None:
+    def __init__(self, own: str, inherited: Sources | None = None) -> None:
         # Only the executor writes to these folders.
         self._fixed = (own, os.path.dirname(os.path.dirname(os.path.dirname(__file__))))
         # Python lists this archive of its own modules, although it rarely exists.
         self._archive = "/python{}{}.zip".format(*sys.version_info)
-        self._versions: dict[str, object] = {}
+        self._versions: dict[str, object] = dict(inherited._versions) if inherited else {}
         self._modules = 0
-        self._run = ""
+        self._run: str = inherited._run if inherited else ""
 
     def add_imported(self) -> None:
         if self._modules == len(sys.modules):
