@@ -18,6 +18,7 @@ from .values import writer
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from typing import NoReturn
 
 
 def serve(step: call.Call, imported: Sources | None = None, needs_cold_start: Callable[[], bool] | None = None) -> None:
@@ -33,8 +34,7 @@ def serve(step: call.Call, imported: Sources | None = None, needs_cold_start: Ca
     def before_call() -> None:
         nonlocal needs_cold_start
         if needs_cold_start and needs_cold_start():
-            channel.send({"cold": "an argument sets variables for the imports"})
-            os._exit(0)
+            _decline(channel, {"cold": "an argument sets variables for the imports"})
         needs_cold_start = None
         files.remember()
 
@@ -44,8 +44,7 @@ def serve(step: call.Call, imported: Sources | None = None, needs_cold_start: Ca
         if not variables and request["protects"]:
             separate_mounts()
         if sources.have_changed(request["variables"]["MESON_RUN"]):
-            channel.send("outdated")
-            return
+            _decline(channel, "outdated")
         for name in variables.keys() - request["variables"].keys():
             os.environ.pop(name, None)
         variables = request["variables"]
@@ -65,6 +64,17 @@ def serve(step: call.Call, imported: Sources | None = None, needs_cold_start: Ca
         flush()
         sources.add_imported()
         channel.send(b'"quiet"' if request.get("is_measured") and activity.is_quiet() else b'"done"')
+
+
+def _decline(channel: Channel, answer: object) -> NoReturn:
+    """Repeats an answer until the executor ends the process.
+
+    If the process exited by itself, the executor could see that before the answer, and end the attempt.
+    """
+    channel.send(answer)
+    while channel.receive()[0] is not None:
+        channel.send(answer)
+    os._exit(1)
 
 
 def main() -> None:
