@@ -92,6 +92,9 @@ class Copy:
                 file = self.root / name
                 file.parent.mkdir(parents=True, exist_ok=True)
                 file.write_text(content) if isinstance(content, str) else content.write(file)
+                # pip does the same. Python would use the old bytecode after an edit of equal size in the same second.
+                for bytecode in file.parent.glob(f"__pycache__/{file.stem}.*.pyc"):
+                    bytecode.unlink()
         self._files, self._variables = files, self.case.variables(state)
 
     def submit(self, client: str, from_run: str = "") -> meson.Run:
