@@ -15,7 +15,7 @@ use crate::runtimes::reuse::warm::{Home, Request, WarmProcess};
 /// Runs an attempt until its function has returned, or all its processes have ended.
 ///
 /// # Errors
-/// The process could not be started.
+/// The process could not be started, or has not called the function.
 pub(super) async fn run(
     attempt: &Attempt<'_>,
     home: &Home,
@@ -71,11 +71,12 @@ pub(super) async fn run(
         }
     };
     let cause = match ended {
-        Ok(answer) => {
+        Ok(answer @ (Answer::Done | Answer::Quiet)) => {
             warm.was_quiet = matches!(answer, Answer::Quiet);
             warm.server.output.drain(write);
             return Ok(completed(attempt, home, warm, &supervisor));
         }
+        Ok(other) => return Err(other.into_error()),
         Err(cause) => with_growth(cause, &warm),
     };
     let finished = warm.server.process.finish().await;

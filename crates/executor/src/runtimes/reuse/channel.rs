@@ -40,6 +40,16 @@ pub enum Answer {
     Quiet,
 }
 
+impl Answer {
+    /// For an answer that does not fit its request.
+    pub(crate) fn into_error(self) -> io::Error {
+        match self {
+            Self::Cold(reason) => io::Error::other(reason),
+            other => io::Error::other(format!("unexpected answer {other:?}")),
+        }
+    }
+}
+
 /// The result of `plan` in `sdk/python/src/meson/_runtime/preload.py`.
 #[derive(Debug, Deserialize)]
 pub struct Plan {

@@ -328,7 +328,7 @@ impl Request<'_> {
         }});
         match new.insert(self.spawn()?).ask(&request).await? {
             Answer::Planned(plan) => Ok(plan),
-            other => Err(unexpected(other)),
+            other => Err(other.into_error()),
         }
     }
 
@@ -351,7 +351,7 @@ impl Request<'_> {
                     self.log(&reason);
                     Ok(Err(Some(index)))
                 }
-                other => Err(unexpected(other)),
+                other => Err(other.into_error()),
             }
         };
         loading.await.unwrap_or_else(|error| {
@@ -405,12 +405,5 @@ impl Request<'_> {
         let task = spec.task.to_string();
         let process = StepProcess::adopt(pid, end.into(), &task, self.children, memory)?;
         Ok(Ok((process, [out.into(), err.into()])))
-    }
-}
-
-fn unexpected(answer: Answer) -> io::Error {
-    match answer {
-        Answer::Cold(reason) => io::Error::other(reason),
-        other => io::Error::other(format!("unexpected answer {other:?}")),
     }
 }
