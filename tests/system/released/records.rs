@@ -52,7 +52,7 @@ pub(super) fn assert_kept(file: &Path, recorded: &BTreeSet<String>, present: &BT
     let missing: Vec<&String> = recorded.difference(present).collect();
     assert!(
         missing.is_empty(),
-        "the present code breaks {}; it lacks {missing:#?}",
+        "the present code breaks {}; it lacks {missing:#?}; restore these in the code, and keep the record (see tests/released/README.md)",
         file.display()
     );
 }
