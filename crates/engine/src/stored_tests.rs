@@ -19,12 +19,14 @@ use meson_core::definition::Definition;
 use meson_core::owner::OwnerSettings;
 use meson_core::run::{Record, RunEvent, codec};
 use meson_core::sizing::Profile;
+use meson_protocol::api::KnownStore;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::catalog::aliases::AliasEntry;
 use crate::catalog::results::StepResult;
 use crate::catalog::secrets::{SealedEntry, SecretEntry};
+use crate::cluster::settings;
 use crate::foundation::topology::Topology;
 use crate::jobs::retention::backups::Kept;
 use crate::machine::recorded::{folder, releases, unpack};
@@ -53,7 +55,7 @@ fn table<E: Entry>() -> (&'static str, Rewrite) {
     (E::TABLE, after_number::<E>)
 }
 
-fn tables() -> [(&'static str, Rewrite); 29] {
+fn tables() -> [(&'static str, Rewrite); 31] {
     [
         table::<WorkflowEntry>(),
         table::<VersionEntry>(),
@@ -74,12 +76,14 @@ fn tables() -> [(&'static str, Rewrite); 29] {
         table::<Cause>(),
         table::<TokenRecord>(),
         table::<Kept>(),
+        table::<settings::Record>(),
         ("cluster/topology", after_number::<Topology>),
         ("cluster/generation", after_number::<Generation>),
         // The types of these tables are private. Each wraps one value, or is empty.
         ("cluster/id", after_number::<String>),
         (keys::NEW_ARTIFACTS, after_number::<ArtifactEntry>),
         ("owner/", after_number::<OwnerSettings>),
+        ("store/", after_number::<KnownStore>),
         ("signal-of/", after_number::<u64>),
         ("signal-newest/", after_number::<u64>),
         ("artifact-owners/", <[u8]>::to_vec),
@@ -184,10 +188,12 @@ async fn read_node(dir: &Path, options: Options) -> State {
 async fn each_stored_value_is_written_again_unchanged() {
     let mut seen = BTreeSet::new();
     for release in releases() {
-        let unpacked = unpack(&release.join("coordinator.tar.gz"));
-        let state = read_state(unpacked.path()).await.into_iter();
-        let state = state.chain(read_short_lived(&release).await);
-        let pairs = state.map(|((_, key), value)| (key, value));
+        let mut state = Vec::from_iter(read_short_lived(&release).await);
+        let archives = ["coordinator.tar.gz", "deployments.tar.gz"].map(|it| release.join(it));
+        for archive in archives.iter().filter(|it| it.exists()) {
+            state.extend(read_state(unpack(archive).path()).await);
+        }
+        let pairs = state.into_iter().map(|((_, key), value)| (key, value));
         for (key, value) in pairs.chain(read_cluster(&release)) {
             let (name, rewrite) = type_of(&key);
             let place = format!("{} in {}", key.escape_ascii(), release.display());

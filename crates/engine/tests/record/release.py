@@ -100,15 +100,15 @@ class Release:
         self.processes.append(subprocess.Popen(command, cwd=self.folder, stdout=sys.stderr))
         return self.processes[-1]
 
-    def save_data(self, target: Path) -> None:
-        """Makes a backup, kills the coordinators, and writes the archive."""
+    def save_data(self, target: Path, projects: tuple[str, ...]) -> None:
+        """Makes a backup, kills the coordinators, and writes the archive, which includes these folders of workflows."""
         self.mesonctl("backup", "backup")
         for process in self.coordinators.values():
             process.kill()
         for process in self.coordinators.values():
             process.wait()
         with tarfile.open(target, "w:gz") as archive:
-            for pattern in ("coordinator", "data-*", "store*", "backup", "project", "chain"):
+            for pattern in ("coordinator", "data-*", "store*", "backup", *projects):
                 for part in sorted(self.folder.glob(pattern)):
                     archive.add(part, part.name)
 

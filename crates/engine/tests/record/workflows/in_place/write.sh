@@ -1,0 +1,2 @@
+mkdir -p out
+cat rows.csv >> out/model.txt

@@ -1,0 +1,5 @@
+import sys
+
+import meson
+
+meson.output(letters=len(sys.argv[1]))

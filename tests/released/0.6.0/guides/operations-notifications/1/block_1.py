@@ -1,0 +1,1 @@
+event = Webhook(secret).verify(body, headers)

@@ -1,0 +1,2 @@
+count = meson.command("echo count=$(ls /data | wc -l) > $MESON_OUTPUT", outputs=["count"])
+report(count)

@@ -1,0 +1,4 @@
+import meson
+
+meson.progress(40, "training")
+meson.output(rmse=0.9)
