@@ -5,6 +5,7 @@ import io
 import json
 import os
 import random
+import struct
 import time
 import warnings
 from datetime import date, datetime
@@ -144,38 +145,81 @@ def read_times(path, unit="us"):
     return pq.read_table(path, coerce_int96_timestamp_unit=unit)
 
 
-def test_timestamps_of_spark_keep_values_and_types():
-    found = batches(SPARK, 2)
-    joined = concat(found)
-    assert pa.concat_tables(map(read_times, found)) == read_times(joined) == read_times(SPARK)
-    before, after = pq.read_metadata(SPARK), pq.read_metadata(joined)
-    assert before.metadata.items() <= after.metadata.items()
-    assert [it.path for it in after.schema if it.physical_type == "INT96"] == [
-        "t",
-        "l.list.element",
-        "m.key_value.value",
-    ]
+def int96_columns(path):
+    return [it.path for it in pq.read_metadata(path).schema if it.physical_type == "INT96"]
 
 
-def test_nanoseconds_and_distant_years_share_a_column(tmp_path):
-    columns = [pa.array([1], pa.timestamp("ns")), [None], [datetime(9999, 12, 31)]]
-    for number, column in enumerate(columns):
-        pq.write_table(pa.table({"t": column}), tmp_path / str(number), use_deprecated_int96_timestamps=True)
-    first, gap, last = batches(concat(sorted(tmp_path.iterdir())), 1)
-    assert read_times(first, "ns")["t"][0].value == pl.read_parquet(first)["t"].cast(int)[0] == 1
-    assert [read_times(it)["t"].to_pylist() for it in (gap, last)] == columns[1:]
-    pq.write_table(pa.table({"t": columns[0]}), tmp_path / "int64")
-    assert pq.read_table(concat([first, tmp_path / "int64"]))["t"].cast("int64").to_pylist() == [1, 1]
-    with pytest.raises(MesonError, match="column t has INT96"):
-        concat([last, tmp_path / "int64"])
+def write_int96(path, column):
+    pq.write_table(pa.table({"t": column}), path, use_deprecated_int96_timestamps=True, store_schema=False)
+    return path
 
 
-def test_polars_alone_refuses_distant_timestamps(monkeypatch):
-    recent = batches(SPARK, 4)[1]
+def test_timestamps_of_spark_keep_their_values(tmp_path):
+    only_int96 = tmp_path / "int96.parquet"
+    pq.write_table(read_times(SPARK).drop_columns("n"), only_int96, use_deprecated_int96_timestamps=True)
+    # Beside a timestamp_ntz, pyarrow can only write INT64.
+    for source, columns in (SPARK, []), (only_int96, ["t", "l.list.element", "m.key_value.value"]):
+        found = batches(source, 2)
+        joined = concat(found)
+        assert pa.concat_tables(map(read_times, found)) == read_times(joined) == read_times(source)
+        assert pq.read_table(source).schema.metadata.items() <= pq.read_metadata(joined).metadata.items()
+        assert int96_columns(joined) == columns
+
+
+@pytest.mark.parametrize("nest", [lambda it: it, lambda it: pa.StructArray.from_arrays([it], ["at"])])
+def test_nanoseconds_or_distant_years_are_kept_but_not_both(tmp_path, nest):
+    columns = pa.array([-1, None, 1], "timestamp[ns]"), pa.array([datetime(9999, 12, 31)])
+    fine, distant = (write_int96(tmp_path / str(it.type), nest(it)) for it in columns)
+    for path, unit in (fine, "ns"), (distant, "us"):
+        joined = concat(batches(path, 1))
+        assert read_times(joined, unit) == read_times(path, unit) and int96_columns(joined) == int96_columns(path)
+    with pytest.raises(MesonError, match="column t has INT96 timestamps outside.*round the times"):
+        concat([fine, distant])
+    pq.write_table(pa.table({"t": nest(columns[0])}), tmp_path / "int64")
+    assert pq.read_table(concat([fine, tmp_path / "int64"])) == pa.concat_tables([pq.read_table(fine)] * 2)
+    with pytest.raises(MesonError, match="out of bounds"):
+        concat([distant, tmp_path / "int64"])
+
+
+def test_early_times_of_an_old_pyarrow_keep_their_values(tmp_path):
+    noon, path, half = datetime(1960, 1, 1, 12), tmp_path / "old", 12 * 3600 * 10**9
+    plain = {"compression": "none", "use_dictionary": False}
+    pq.write_table(pa.table({"t": [noon]}), path, use_deprecated_int96_timestamps=True, **plain)
+    day = 2_440_588 + (noon - datetime(1970, 1, 1)).days
+    # pyarrow 22 counts backwards from the next day.
+    path.write_bytes(path.read_bytes().replace(struct.pack("<qi", half, day), struct.pack("<qi", -half, day + 1)))
+    assert read_times(path)["t"].to_pylist() != [noon]
+    assert read_times(concat(batches(path, 1)))["t"].to_pylist() == [noon]
+
+
+def test_int96_keeps_its_own_calendar_or_is_refused(tmp_path):
+    source = tmp_path / "two.parquet"
+    source.write_bytes(SPARK.read_bytes().replace(b"legacyDateTime", b"withoutMeaning"))
+    with pytest.raises(MesonError, match="before 1900 in another calendar"):
+        batches(source, 2)
+
+
+def test_enums_become_strings_and_bson_is_refused(tmp_path):
+    table = pa.table({"k": ["a", None], "n": [1, 2], "l": [[{"k": "b"}], []]})
+    pq.write_table(table, path := tmp_path / "table.parquet", store_schema=False)
+    # pyarrow writes neither type. These are the bytes of both annotations in the footer.
+    content, string, enum, bson = path.read_bytes(), b"%\x00L\x1c", b"%\x08LL", b"%(L\xdc"
+    path.write_bytes(content.replace(string, enum))
+    assert pq.read_table(path)["k"].type == pa.binary()
+    assert pa.concat_tables(map(pq.read_table, batches(path, 1))) == pq.read_table(concat([path])) == table
+    path.write_bytes(content.replace(string, bson))
+    with pytest.raises(MesonError, match="the type BSON of its column k"):
+        batches(path, 1)
+
+
+def test_polars_alone_refuses_distant_timestamps(tmp_path, monkeypatch):
     monkeypatch.setattr(parquet, "find_spec", lambda name: name == "polars")
+    recent = write_int96(tmp_path / "recent", [datetime(2020, 1, 1)])
     assert pl.read_parquet(batches(recent, 1)[0])["t"].to_list() == [datetime(2020, 1, 1)]
-    with pytest.raises(MesonError, match="add pyarrow"):
-        batches(SPARK, 2)
+    nested = pa.array([[("a", [datetime(1, 1, 1)])]], pa.map_(pa.string(), pa.list_(pa.timestamp("us"))))
+    for path in SPARK, write_int96(tmp_path / "nested", nested):
+        with pytest.raises(MesonError, match="column t has INT96.*add pyarrow"):
+            batches(path, 2)
 
 
 def test_markers_of_spark_are_not_items(tmp_path):

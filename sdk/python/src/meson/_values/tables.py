@@ -145,6 +145,13 @@ def _footer_start(file: Any) -> int:
     return int(end - int.from_bytes(file.read(4), "little"))
 
 
+def has_arrow_schema(path: str) -> bool:
+    """Returns whether a library that is based on Arrow has written a Parquet file."""
+    with open(path, "rb") as file:
+        file.seek(_footer_start(file))
+        return b"ARROW:schema" in file.read()
+
+
 def add_note(path: str, header: dict[str, Any], pickled: bytes) -> None:
     note = json.dumps(header).encode() + b"\n" + pickled
     with open(path, "r+b") as file:

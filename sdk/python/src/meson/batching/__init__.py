@@ -7,7 +7,7 @@ Both read one batch or one result at a time. See docs/decisions/085-batches-are-
 Imports point down this list:
 
     `__main__`; `join`; `divide`
-    `parquet`; `columns`, `opaque`; `footers`      tables
+    `parquet`; `columns`, `parquet_types`          tables
     `texts`; `headers`; `dialects`, `streams`      CSV and lines
     `lists`, `folders`; `kinds`
 """

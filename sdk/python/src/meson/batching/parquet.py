@@ -10,6 +10,7 @@ import json
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
 from itertools import groupby
@@ -18,7 +19,7 @@ from typing import Any, NamedTuple
 from .. import MesonError
 from .._values import tables
 from ..pickles import Pickler
-from . import columns, opaque
+from . import columns, parquet_types
 from .columns import other_type
 from .kinds import Content
 
@@ -28,7 +29,6 @@ _BLOCK_ROWS = 1 << 16
 _OF_ROWS = {"index", "values"}
 # Spark prefers this copy of the schema to that of Parquet.
 _SPARK_SCHEMA = b"org.apache.spark.sql.parquet.row.metadata"
-_SPARK_CALENDARS = (b"org.apache.spark.legacyDateTime", b"org.apache.spark.legacyINT96")
 
 
 @contextmanager
@@ -60,8 +60,9 @@ class _File(NamedTuple):
     rows: int
     # Of polars or pyarrow.
     schema: Any
-    # The columns that `schema` has as bytes.
-    as_bytes: dict[str, opaque.Column]
+    times: parquet_types.Times
+    # The unit in which `schema` has the INT96 timestamps.
+    unit: str = "ns"
 
     @property
     def pandas(self) -> dict[str, Any]:
@@ -97,62 +98,48 @@ def _scan(path: str) -> Any:
     return import_module("polars").scan_parquet(path, glob=False, hive_partitioning=False)
 
 
-def _open(path: str, as_bytes: object = False) -> Any:
+def _open(path: str, unit: str = "ns") -> Any:
     # By default, pyarrow keeps all bytes that it has read.
     options = {"pre_buffer": False, "buffer_size": 1 << 20}
     if int(import_module("pyarrow").__version__.partition(".")[0]) >= 15:
         options["page_checksum_verification"] = True
-    metadata = opaque.metadata_with_bytes(path) if as_bytes else None
-    return import_module("pyarrow.parquet").ParquetFile(path, metadata=metadata, **options)
+    return import_module("pyarrow.parquet").ParquetFile(path, coerce_int96_timestamp_unit=unit, **options)
 
 
 def _describe(source: Content, with_polars: bool) -> _File:
     name = source.subject
     header, pickled = _note(source)
-    as_bytes = {}
+    times = parquet_types.Times(name)
     with _reading(name):
         if with_polars:
-            if not header:
-                _check_times(source.path, name, True, "add pyarrow to the `requirements` of the step")
             scan = _scan(source.path)
+            if not header:
+                parquet_types.check_for_polars(name, scan, tables.has_arrow_schema(source.path))
             rows, schema = scan.select(import_module("polars").len()).collect().item(), scan.collect_schema()
         else:
             with _open(source.path) as file:
                 # Some writers leave the total at 0.
                 groups = map(file.metadata.row_group, range(file.num_row_groups))
                 rows = file.metadata.num_rows or sum(it.num_rows for it in groups)
-                schema, as_bytes = file.schema_arrow, opaque.find(source.path, file)
-            if as_bytes:
-                with _open(source.path, as_bytes) as file:
-                    schema = file.schema_arrow
-    return _File(source.path, name, source.label, header, pickled, rows, schema, as_bytes)
+                schema = parquet_types.schema_of(name, file)
+                times = parquet_types.times(name, file, partial(_open, source.path, "us"))
+    return _File(source.path, name, source.label, header, pickled, rows, schema, times)
 
 
-def _check_times(path: str, name: str, with_polars: bool, remedy: str) -> None:
-    if (column := opaque.distant_column(path, with_polars)) is not None:
-        raise MesonError(
-            f"cannot read {name}: its column {column} has INT96 timestamps outside the years 1678 to 2261, which a "
-            f"conversion would change; {remedy}"
-        )
+def _in_one_unit(files: list[_File]) -> list[_File]:
+    """Returns the files with a unit that holds all their INT96 timestamps."""
+    unit = parquet_types.unit([it.times for it in files])
+
+    def converted(file: _File) -> _File:
+        with _reading(file.name), _open(file.path, unit) as opened:
+            return file._replace(schema=parquet_types.schema_of(file.name, opened), unit=unit)
+
+    return [converted(it) if it.times.has_int96 and unit != it.unit else it for it in files]
 
 
-def _converted(file: _File) -> _File:
-    """Returns the file with the usual types of pyarrow."""
-    if not file.as_bytes:
-        return file
-    with _reading(file.name), _open(file.path) as opened:
-        _check_times(file.path, file.name, False, "write all results with the same types, and without an index")
-        return file._replace(schema=opened.schema_arrow, as_bytes={})
-
-
-@contextmanager
-def _writing(path: str, schema: Any, as_bytes: dict[str, opaque.Column]) -> Iterator[Any]:
-    # The least bytes are not the earliest time.
-    statistics = [it for it in schema.names if it not in as_bytes] if as_bytes else True
-    with import_module("pyarrow.parquet").ParquetWriter(path, schema, write_statistics=statistics) as writer:
-        yield writer
-    if as_bytes:
-        opaque.restore(path, schema, as_bytes)
+def _writer(path: str, schema: Any, files: list[_File]) -> Any:
+    as_int96 = parquet_types.writes_int96([it.times for it in files])
+    return import_module("pyarrow.parquet").ParquetWriter(path, schema, use_deprecated_int96_timestamps=as_int96)
 
 
 def _with_all_categories(files: list[_File], schema: Any) -> Any:
@@ -191,7 +178,7 @@ def _ranges(file: _File) -> list[range]:
 def divide(source: Content, size: int, new_file: Callable[[], str], expect: Callable[[int], None]) -> Iterator[str]:
     """Returns the paths of the batches. `expect` gets the number of rows first."""
     with_polars = _uses_polars(source)
-    file = _describe(source, with_polars)
+    [file] = _in_one_unit([_describe(source, with_polars)])
     expect(file.rows)
     is_of_pandas = file.header.get("library") == "pandas"
     differences = tables.read_differences("pandas", file.pickled) if is_of_pandas else {}
@@ -221,7 +208,7 @@ def _with_pyarrow(file: _File, size: int, new_file: Callable[[], str]) -> Iterat
         own = [it[number * size : (number + 1) * size] for it in levels]
         schema = _with_index(common, own) if own else common
         path, rows = new_file(), 0
-        with _writing(path, schema, file.as_bytes) as writer:
+        with _writer(path, schema, [file]) as writer:
             for _, group in groups:
                 # Equal rows must give equal bytes, wherever the blocks of the source end.
                 writer.write_table((group if common is file.schema else group.cast(common)).combine_chunks())
@@ -231,19 +218,25 @@ def _with_pyarrow(file: _File, size: int, new_file: Callable[[], str]) -> Iterat
 
 def _row_groups(file: _File, size: int) -> Iterator[tuple[int, Any]]:
     """Returns tables of at most `_BLOCK_ROWS` rows, each with the number of its batch."""
-    to_table = import_module("pyarrow").Table.from_batches
+
+    def to_table(blocks: list[Any]) -> Any:
+        pyarrow = import_module("pyarrow")
+        if blocks[0].schema.equals(file.schema):
+            return pyarrow.Table.from_batches(blocks, file.schema)
+        return pyarrow.Table.from_batches(blocks).cast(file.schema)
+
     blocks, start, end = [], 0, 0
-    with _open(file.path, file.as_bytes) as opened:
+    with _open(file.path, file.unit) as opened:
         for block in opened.iter_batches(_BLOCK_ROWS, use_threads=False):
             while len(block):
                 limit = start + min(_BLOCK_ROWS, size - start % size)
                 blocks.append(block.slice(0, min(len(block), limit - end)))
                 block, end = block.slice(len(blocks[-1])), end + len(blocks[-1])
                 if end == limit:
-                    yield start // size, to_table(blocks, file.schema)
+                    yield start // size, to_table(blocks)
                     blocks, start = [], end
     if blocks:
-        yield start // size, to_table(blocks, file.schema)
+        yield start // size, to_table(blocks)
 
 
 def _sliced(differences: dict[str, Any], start: int, size: int) -> bytes:
@@ -272,12 +265,12 @@ def join(results: list[Content], path: str) -> bool:
         with _reading("a result"):
             columns.join_polars([(it.label, _scan(it.path)) for it in files]).sink_parquet(path, maintain_order=True)
     else:
-        files = files if _have_equal_bytes(files) else list(map(_converted, files))
+        files = _in_one_unit(files)
         schema = _common_schema(files)
         is_of_pandas = any(it.pandas for it in files)
         if is_of_pandas and (schema := _schema_for_pandas(files)) is None:
             for file in files:
-                _converted(file)
+                parquet_types.refuse_distant(file.times, "write all results with the same types, and without an index")
             return False
         if not is_of_pandas and any(it.pickled != first.pickled for it in files):
             raise other_type(next(it.label for it in files if it.pickled != first.pickled), "its schema differs")
@@ -285,21 +278,6 @@ def join(results: list[Content], path: str) -> bool:
     if first.header:
         tables.add_note(path, first.header, first.pickled)
     return True
-
-
-def _as_bytes(files: list[_File]) -> dict[str, opaque.Column]:
-    return {name: column for it in files for name, column in it.as_bytes.items()}
-
-
-def _have_equal_bytes(files: list[_File]) -> bool:
-    """Returns whether each column that is copied as bytes has one type in all files that have values for it."""
-    every = _as_bytes(files)
-    return all(
-        (own := file.as_bytes.get(it.name)) and (own.types, own.field.type) == (model.types, model.field.type)
-        for file in files
-        for it in file.schema
-        if (model := every.get(it.name)) and str(it.type) != "null"
-    )
 
 
 def _common_schema(files: list[_File]) -> Any:
@@ -333,7 +311,7 @@ def _common_metadata(files: list[_File]) -> dict[bytes, bytes]:
         own = file.schema.metadata or {}
         if not file.schema.equals(files[0].schema):
             common.pop(_SPARK_SCHEMA, None)
-        if any((it in own) != (it in common) for it in _SPARK_CALENDARS):
+        if any((it in own) != (it in common) for it in parquet_types.SPARK_CALENDARS):
             warnings.warn(
                 "only some results have the legacy calendar of Spark, so Spark can read other times before 1900 from "
                 "the joined file; write all results with the same rebase mode",
@@ -345,7 +323,7 @@ def _common_metadata(files: list[_File]) -> dict[bytes, bytes]:
 def _with_gaps(file: _File, schema: Any, varying: set[str], names: list[str]) -> Any:
     """Gives the type null to absent `names`, and to `varying` columns without values, whose type is a guess."""
     pyarrow = import_module("pyarrow")
-    suspects = [it for it in schema if it.name in varying and it.name not in file.as_bytes]
+    suspects = [it for it in schema if it.name in varying]
     table = _read(file, pyarrow.schema(suspects)) if suspects else {}
     empty = {it.name for it in suspects if table[it.name].null_count == file.rows}
     absent = [pyarrow.field(it, pyarrow.null()) for it in names if not schema.get_all_field_indices(it)]
@@ -380,7 +358,7 @@ def _schema_for_pandas(files: list[_File]) -> Any:
 
 
 def _read(file: _File, schema: Any) -> Any:
-    with _reading(file.name), _open(file.path, file.as_bytes) as opened:
+    with _reading(file.name), _open(file.path, file.unit) as opened:
         table = opened.read(None if file.schema.names == schema.names else schema.names, use_threads=False)
     if table.schema.equals(schema):
         return table
@@ -400,7 +378,7 @@ def _read(file: _File, schema: Any) -> Any:
 def _join_with_pyarrow(files: list[_File], schema: Any, path: str) -> None:
     waiting, rows = [], 0
     schema = _with_all_categories(files, schema)
-    with _writing(path, schema, _as_bytes(files)) as writer:
+    with _writer(path, schema, files) as writer:
         for file in files:
             waiting.append(_read(file, schema))
             rows += file.rows
