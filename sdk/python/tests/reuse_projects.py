@@ -20,8 +20,6 @@ from typing import NamedTuple
 from reuse_cases import Case, Step
 from reuse_sources import HELPERS, Database, Hdf5, Source, State
 
-import meson
-
 _HEAD = """\
 import configparser, contextlib, glob, json, os, shutil, sqlite3, subprocess, sys
 from pathlib import Path
@@ -215,7 +213,7 @@ class Layout(NamedTuple):
         if case.scratch == "with":
             parts.append(_CONTEXT_MANAGER.format(**case.lease._asdict()))
         if case.alert:
-            parts.append(_ALERT.format(options=", undoes=False" * (case.alert.is_declared and _knows_undoes())))
+            parts.append(_ALERT.format(options=", undoes=False" * case.alert.is_declared))
         defaults: dict[str, object] = {"env": self._env()} if self._env() else {}
         if case.kind == "graph" and not case.lists_files:
             defaults["files"] = files
@@ -264,12 +262,3 @@ def _options(step: Step) -> str:
 
 def _block(lines: list[str]) -> str:
     return textwrap.indent("\n".join(lines), "    ")
-
-
-def _knows_undoes() -> bool:
-    """Lets the projects run with release 0.5, which lacks the option. The referee expects the same of that release."""
-    try:
-        meson.step(undoes=False)(_block)
-    except (TypeError, meson.MesonError):
-        return False
-    return True

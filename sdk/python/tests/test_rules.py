@@ -16,7 +16,6 @@ from unreliable import fail_with
 
 import meson
 from meson import MesonError, parallel, sequence, step, workflow
-from meson._client import features
 from meson._graph import templates
 from meson._values.encoding import decode
 from meson.options import step_fields
@@ -195,12 +194,6 @@ def test_constants_match_the_examples(it):
     module, name = it["python"].split(":")
     value = getattr(import_module(f"meson.{module}"), name)
     assert (value + it["margin"] if "margin" in it else value) == it["value"] == in_rust(it["rust"])
-
-
-@pytest.mark.parametrize("name", [it for it in vars(features) if it.isupper()])
-def test_features_have_the_cluster_versions_of_rust(name):
-    source = (_TOP / "crates/core/src/version.rs").read_text(encoding="utf-8")
-    assert re.findall(rf"const {name}: Self = Self::V(\d+);", source) == [str(getattr(features, name))]
 
 
 def test_reserved_words_and_brackets_match_the_examples():

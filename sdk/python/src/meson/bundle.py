@@ -182,8 +182,8 @@ class Bundle:
         largest = max(self.files, key=lambda path: self.files[path].size)
         return TooLargeError(
             f"cannot upload the files of the workflow: they have {self._bytes >> 20} MB, more than the limit of 16 MB; "
-            f"the largest is {largest}, for {self._reasons[largest]}; {self.remedy}; a larger project needs cluster "
-            "version 5 and the object store"
+            f"the largest is {largest}, for {self._reasons[largest]}; {self.remedy}; a larger project needs the "
+            "object store"
         )
 
 

@@ -14,7 +14,6 @@ from .._values.uploads import Uploads
 from ..client import ApiError, Client, path
 from ..files import _downloaded, _unpack, read_output
 from ..returned import NAME, NOTHING_TO_PROMOTE, check_alias, whole
-from . import features
 from .whose import is_own
 
 
@@ -44,8 +43,6 @@ def load(alias: str, owner: str | None) -> Any:
         (it["alias"], it["owner"]) == (alias, version["owner"]) for it in client.get("/v1/aliases")
     ):
         raise not_set
-    if not version.get("file"):
-        raise MesonError(f"cannot load {alias}: the coordinator is older than release 0.4; use the alias in a workflow")
     return read_output(client, {"$artifact": {**version, "name": version["file"]}})
 
 
@@ -56,8 +53,6 @@ def promote(client: Client, id: str, alias: str, step: str | None, output: str |
     task, value = _output(client, run, step, output, iteration)
     if value is None:
         raise MesonError(NOTHING_TO_PROMOTE)
-    if features.lacks(client.get("/v1/cluster"), features.FROM_RUN):
-        raise MesonError(f"cannot set {alias}: the cluster needs version 4 for an earlier result; upgrade it")
     stored = value.get("$artifact") if isinstance(value, dict) and len(value) == 1 else None
     if stored is None or _may_have_objects(stored, client, run):
         stored = _upload(client, run, value)

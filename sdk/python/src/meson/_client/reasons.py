@@ -54,8 +54,7 @@ def of_end(client: Client, view: dict[str, Any]) -> str:
     """Returns the error of a run, and the causes of the iterations that made it fail."""
     lines = [view["error"] or "see its page"]
     looped = [it["name"] for it in view["steps"] if it["iterations"] and it["iterations"]["failed"]]
-    # Coordinators of release 0.4 send only these words.
-    failed = view.get("failed_because_of", looped if lines[0].endswith(" iterations failed") else [])
+    failed = view.get("failed_because_of") or []
     with suppress(MesonError):
         for step in [it for it in looped if it in failed]:
             groups = client.get(path("runs", view["id"], "steps", step, "failures"))["groups"]

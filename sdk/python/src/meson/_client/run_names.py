@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .._runtime.warning import warn_user
-from ..client import ApiError, Client, path
+from ..client import Client, path
 
 # A generated id has at least this many characters after the name of its workflow.
 _GENERATED = 12
@@ -26,14 +26,7 @@ def _ask(client: Client, name: str, query: dict[str, str]) -> tuple[str, bool]:
     workflow, _, end = name.rpartition("-")
     if "@" not in name and ("." in name or (workflow and len(end) >= _GENERATED)):
         return name, True
-    try:
-        found = client.get(path("run-name"), {"name": name, **query})
-    except ApiError as error:
-        if error.code != "no_such_route":
-            raise
-        from . import run_names_5
-
-        return run_names_5.resolve(client, name, query.get("workflow", "")), True
+    found = client.get(path("run-name"), {"name": name, **query})
     missing = found.get("missing")
     if missing:
         warn_user(f"{name} may mean a run in an unavailable shard: {missing[0]['reason']}")

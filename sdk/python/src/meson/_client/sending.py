@@ -8,12 +8,12 @@ import warnings
 from .. import MesonError
 from .._shipping.chunks import Chunks, digest_of
 from ..bundle import Bundle, TooLargeError
-from ..client import ApiError, Client, path
+from ..client import Client, path
 
 
 def upload(client: Client, bundle: Bundle, place: dict[str, str]) -> str:
     """Sends a large project in chunks, or else as a whole. Returns the digest of its bundle."""
-    cause, warns = "", False
+    cause = ""
     if bundle.is_large:
         chunks = Chunks(bundle)
         bundle.memo.save()
@@ -21,13 +21,11 @@ def upload(client: Client, bundle: Bundle, place: dict[str, str]) -> str:
             return _send(client, chunks, place)
         except MesonError as error:
             cause = f"{error}\n"
-            # A coordinator of release 0.4 lacks the route, which needs no warning.
-            warns = not isinstance(error, ApiError) or error.status >= 500 or error.status == 429
     try:
         digest = _put(client, bundle.pack()[1], place)
     except TooLargeError as error:
         raise MesonError(f"{cause}{error}") from None
-    if warns:
+    if cause:
         warnings.warn(f"the project was sent as a whole: {cause.strip()}", stacklevel=1)
     return digest
 

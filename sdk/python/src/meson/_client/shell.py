@@ -13,14 +13,12 @@ import shutil
 import sys
 from typing import Any
 
-from . import features
-
 
 class Shell:
     """Uses the folder of `mesond dev`. If it is missing or not private, the coordinator runs elsewhere."""
 
     def __init__(self, cluster: dict[str, Any]) -> None:
-        folder, self._can_lend = cluster.get("shells"), not features.lacks(cluster, features.COMMANDS)
+        folder = cluster.get("shells")
         self._folder = folder if folder and _is_private(folder) else None
         self.is_shared = self._folder is not None
 
@@ -36,7 +34,7 @@ class Shell:
 
     def lend(self) -> dict[str, str]:
         """Returns the fields for a request whose run has no id yet."""
-        if not (self.is_shared and self._can_lend):
+        if not self.is_shared:
             return {}
         run = f"client-{os.urandom(8).hex()}"
         self.give_to_run(run)

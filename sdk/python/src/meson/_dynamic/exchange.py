@@ -117,7 +117,7 @@ class Exchange:
             if page["is_suspended"]:
                 print("meson: the function frees its resources while it waits", file=sys.stderr)
                 stop()
-            undone = None if page.get("undone") is None else iter(page["undone"])
+            undone = iter(page.get("undone") or ())
             reused = {(callee, iteration) for callee, iteration in page.get("reused", ())}
             for entry, result in page["entries"]:
                 if result is not None and tuple(entry["ended"]["id"]) in reused:
@@ -138,7 +138,8 @@ class Exchange:
             body = {"seen": (1 << 32) - 1}
             while entries := self._link.ask("exchange", {**body, "earlier": [back, journal.seen]}).get("earlier"):
                 for entry in entries:
-                    journal.add(entry, None, None)
+                    # Only the calls matter here, and not which results a retry keeps.
+                    journal.add(entry, None, iter([[]]))
             yield from [*journal.executions, journal.execution()]
         yield from self._journal.executions
 

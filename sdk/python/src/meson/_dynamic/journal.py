@@ -50,7 +50,7 @@ class Journal:
         self._earlier: dict[CallId, Entry] = {}
         self._equal: dict[str, list[CallId]] = {}
 
-    def add(self, entry: Entry | str, result: Entry | None, undone: Iterator[list[list[int]]] | None) -> CallId | None:
+    def add(self, entry: Entry | str, result: Entry | None, undone: Iterator[list[list[int]]]) -> CallId | None:
         """Returns the call that the entry ends. `undone` has an item for each retry: see `Page` in calls.rs."""
         self.seen += 1
         if isinstance(entry, str):
@@ -62,7 +62,7 @@ class Journal:
             self.callees[fields["key"]] = len(self.steps)
             self.steps.append(fields["steps"])
         elif kind == "retried":
-            self._retry(fields["from"], self._undone(undone))
+            self._retry(fields["from"], {(callee, iteration) for callee, iteration in next(undone)})
         elif kind == "started":
             fields["id"] = self._taken(tuple(fields["id"]))
             self.calls[fields["position"]] = fields
@@ -111,10 +111,3 @@ class Journal:
         self.moments, self.turned, self.withdrawn, self._killed = [], 0, set(), set()
         for id, call in reversed(self._earlier.items()):
             self._equal.setdefault(call["fingerprint"], []).append(id)
-
-    def _undone(self, named: Iterator[list[list[int]]] | None) -> set[CallId]:
-        if named is not None:
-            return {(callee, iteration) for callee, iteration in next(named)}
-        # A coordinator of release 0.4 names none, so a cleanup may have undone any result.
-        has_cleanup = any(it["is_in_handler"] or it["releases"] for it in self.calls.values())
-        return set(self._succeeded if has_cleanup else ())

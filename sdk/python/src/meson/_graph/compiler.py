@@ -12,7 +12,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .. import MesonError, flow, lowering, packages
-from .._client import features, sending
+from .._client import sending
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
 from .._shipping import installed, left_behind, local_packages, missing, seeds, syntax, targets, worktree
@@ -21,7 +21,6 @@ from .._shipping.modules import Module
 from .._shipping.project import Project, steps_of
 from .._shipping.reach import Reach
 from .._shipping.unsent import Unsent
-from .._values.forms import FLOAT, OBJECT
 from .._values.long import depth, to_text
 from .._values.uploads import Uploads
 from ..bundle import SAME_PACKAGES, Bundle
@@ -62,58 +61,6 @@ class Compiled(NamedTuple):
 
     def upload(self, client: Client, request: dict[str, Any], deploys: bool = False) -> Shell:
         """Uploads the files of a request, and adds its bundle."""
-        cluster = client.get("/v1/cluster")
-        files, text = self.uploads.used_by(request), json.dumps(request)
-        if features.lacks(cluster, features.UPLOADS) and (
-            files or any(f'{key}"' in text.replace("\\", "") for key in (OBJECT, FLOAT))
-        ):
-            raise MesonError(
-                "cannot pass values that are not JSON: the cluster needs version 3 for them; ask its operator to run "
-                "`mesonctl cluster upgrade`, or create the values in a step"
-            )
-        if features.lacks(cluster, features.GRAPHS) and _has_graph(self.definition):
-            raise MesonError(
-                "cannot run steps that use each other in `with parallel():`: the cluster needs version 3 for them; "
-                "ask its operator to run `mesonctl cluster upgrade`, or use the results after the block"
-            )
-        if features.lacks(cluster, features.RESIDENCY) and _residency(self.definition):
-            raise MesonError(
-                "cannot keep the data in its regions: the cluster needs version 4 for `residency`; ask its operator to "
-                "run `mesonctl cluster upgrade`"
-            )
-        if features.lacks(cluster, features.DYNAMIC_WORKFLOWS) and any(
-            catalog.CATALOG in it.get("env", ()) for it in steps_of(self.definition)
-        ):
-            raise MesonError(
-                "cannot run a dynamic workflow: the cluster needs version 4 for it; ask its operator to run "
-                "`mesonctl cluster upgrade`"
-            )
-        if features.lacks(cluster, features.CURVE_SEARCH) and any(
-            "names" in it.get("search", ()) for it in steps_of(self.definition)
-        ):
-            raise MesonError(
-                "cannot search settings with dots or dashes in their names: the cluster needs version 4 for them; ask "
-                "its operator to run `mesonctl cluster upgrade`"
-            )
-        if features.lacks(cluster, features.IMAGES) and any(
-            IN_IMAGE in it.get("env", ()) for it in steps_of(self.definition)
-        ):
-            raise MesonError(
-                "cannot run a step with `image`: the cluster needs version 4 for it; ask its operator to run "
-                "`mesonctl cluster upgrade`"
-            )
-        if cluster.get("version", 0) < features.FROM_RUN:
-            request.pop("code", None)
-            if "from" in request:
-                raise MesonError(
-                    "cannot use from_run: the cluster needs version 4 for it; ask its operator to run "
-                    "`mesonctl cluster upgrade`"
-                )
-        if features.lacks(cluster, features.OBSERVED_READS) and {"repeat", "reuse"} & request.keys():
-            raise MesonError(
-                "cannot use `repeat` or `reuse`: the cluster needs version 5 for them; ask its operator to run "
-                "`mesonctl cluster upgrade`"
-            )
         owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
         place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
         steps = list(steps_of(self.definition))
@@ -122,11 +69,11 @@ class Compiled(NamedTuple):
         place["replication"] = "global" if self.definition.get("replication") == "global" else ""
         place["workflow"] = self.definition["name"] if deploys else ""
         place = {name: value for name, value in place.items() if value}
-        for file_digest, file in files.items():
+        for file_digest, file in self.uploads.used_by(request).items():
             client.put_file(file_digest, file, **place)
         if self.bundle.files:
             request["bundle"] = sending.upload(client, self.bundle, place)
-        shell = Shell(cluster)
+        shell = Shell(client.get("/v1/cluster"))
         if not shell.is_shared:
             missing.warn(self.bare)
         for definition in [self.definition, *inner]:
@@ -179,11 +126,6 @@ def _residency(definition: dict[str, Any]) -> set[str]:
         if "workflow" in step["kind"] and (called := _residency(step["kind"]["workflow"]["definition"])):
             regions = regions & called or called
     return regions
-
-
-def _has_graph(definition: dict[str, Any]) -> bool:
-    inner = [step["kind"]["workflow"]["definition"] for step in steps_of(definition) if "workflow" in step["kind"]]
-    return any("graph" in node["kind"] for it in [definition, *inner] for node in it["nodes"])
 
 
 def _all_calls(recorded: Recorded) -> list[Call]:

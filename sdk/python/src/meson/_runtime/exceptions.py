@@ -130,7 +130,7 @@ def _restore(form: dict[str, Any]) -> Exception | None:
     with suppress(Exception):
         parts = _unpickled(form["pickle"])
         error = parts if isinstance(parts, Exception) else _create(*parts)
-        # An executor of release 0.4 writes no parts.
+        # A failure that release 0.4 has stored has no parts.
         if "parts" not in form or _is_sound(_with(error, values), text):
             return error
     for module, name in form["classes"][: None if "parts" in form and not form["classes"][1:] else -1]:
