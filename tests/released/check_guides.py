@@ -1,6 +1,5 @@
-"""Checks the recorded examples of a release: `python3 check_guides.py 0.4.0/guides [0.3.0/guides ...]`.
+"""Checks the recorded examples of a release: `python3 check_guides.py VERSION/guides`.
 
-It leaves out the checks that one of the further folders has with the same files.
 It uses the `mesonctl` in PATH, the package `meson` in PYTHONPATH, and a coordinator without data at MESON_URL.
 """
 
@@ -81,30 +80,9 @@ def check_example(file: Path, check: Check) -> None:
         execute(file.parent, "mesonctl", "check", target, exit_code=2 if check["check"] == "refuse" else 0)
 
 
-def read_checks(guides: Path) -> list[Check]:
-    return [json.loads(line) for line in (guides / "checks.jsonl").read_text().splitlines()]
-
-
-def used_files(example: Path) -> dict[Path, bytes]:
-    """Returns the content of an example, and of the files in its folder that it names, also through other files."""
-    others = {it for it in example.parent.rglob("*") if it.is_file()} - {example}
-    used = [example]
-    for file in used:
-        named = {it for it in others if it.stem.encode() in file.read_bytes()}
-        others -= named
-        used.extend(named)
-    return {it.relative_to(example.parent): it.read_bytes() for it in used}
-
-
-def is_repeated(check: Check, guides: Path, earlier: Path) -> bool:
-    """Returns whether an earlier record has this check with the same files."""
-    return check in read_checks(earlier) and used_files(guides / check["file"]) == used_files(earlier / check["file"])
-
-
 def main() -> None:
-    guides, *earlier = map(Path, sys.argv[1:])
-    recorded = read_checks(guides)
-    checks = [check for check in recorded if not any(is_repeated(check, guides, it) for it in earlier)]
+    guides = Path(sys.argv[1])
+    checks: list[Check] = [json.loads(line) for line in (guides / "checks.jsonl").read_text().splitlines()]
     failures = []
     for check in checks:
         file = guides / check["file"]
@@ -116,7 +94,7 @@ def main() -> None:
                 failures.append(f"cannot {check['check']} {file} as recorded: {error}")
     if failures:
         sys.exit("\n".join(failures))
-    print(f"{len(recorded)} checks passed or are in an earlier record")
+    print(f"{len(checks)} checks passed")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,7 @@
-"""Records what a release offers, in the folder of its version. README.md describes the files."""
+"""Records what the release in `chaos/previous-release` offers, in the folder of its version.
+
+README.md describes the files.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from extract_guides import extract
+from extract_guides import LANGUAGE_REFERENCE, extract
 from files import add_missing_scripts, write, write_lines
 
 HERE = Path(__file__).resolve().parent
@@ -47,8 +50,7 @@ def copy_workflows(source: Path, to: Path) -> None:
         write(to / file.parent.name / file.name, file.read_text())
         for script in re.findall(r'call = "([^":]+):', file.read_text()):
             write(to / file.parent.name / script, (file.parent / script).read_text())
-    pages = [source / "docs/reference/language.md", source / "crates/dsl/REFERENCE.md"]
-    page = next(page for page in pages if page.exists()).read_text()
+    page = (source / LANGUAGE_REFERENCE).read_text()
     for number, block in enumerate(re.findall(r"^```python\n(.*?)^```$", page, re.M | re.S), 1):
         name = f"{number:02}.star"
         if file_line := re.match(r"# file: (.*)", block):
@@ -139,9 +141,7 @@ def record_programs(release: Path) -> None:
         checked = [output("mesonctl", "check", "--json", file) for file in sorted(release.glob("workflows/*/*.star"))]
         definitions = {json.dumps(json.loads(text)["definition"], separators=(",", ":")) for text in checked}
         write_lines(release / "definitions.jsonl", definitions)
-        # A release without this document has routes.txt.
-        if not (release / "routes.txt").exists():
-            write(release / "openapi.json", output("curl", "-sSf", os.environ["MESON_URL"] + "/v1/openapi.json"))
+        write(release / "openapi.json", output("curl", "-sSf", os.environ["MESON_URL"] + "/v1/openapi.json"))
         for program in sorted(release.glob("python/*.py")):
             write(program.with_suffix(".txt"), output(sys.executable, program, folder=folder))
     with coordinator():
@@ -151,28 +151,25 @@ def record_programs(release: Path) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version")
-    parser.add_argument("revision")
-    parser.add_argument("programs", nargs="?", type=Path, help="folder with the programs of that revision")
-    arguments = parser.parse_args()
-    release = HERE / arguments.version
-    write(release / "revision", output("git", "rev-parse", "--verify", f"{arguments.revision}^{{commit}}"))
+    parser.add_argument("programs", type=Path, help="folder with the programs of that release")
+    programs = parser.parse_args().programs.resolve()
+    version, revision = (HERE.parents[1] / "chaos/previous-release").read_text().split()
+    release = HERE / version
     with tempfile.TemporaryDirectory() as folder:
         source = Path(folder)
-        unpack(arguments.revision, source)
+        unpack(revision, source)
         copy_workflows(source, release / "workflows")
         extract(source, release / "guides")
         for file in source.glob("cluster-config/*.toml"):
             write(release / "config" / file.name, file.read_text())
-        if arguments.programs:
-            os.environ.update(
-                PATH=f"{arguments.programs.resolve()}{os.pathsep}{os.environ['PATH']}",
-                PYTHONPATH=str(source / "sdk/python/src"),
-                PYTHONDONTWRITEBYTECODE="1",
-                no_proxy="127.0.0.1",
-                MESON_LOG="error",
-            )
-            record_programs(release)
+        os.environ.update(
+            PATH=f"{programs}{os.pathsep}{os.environ['PATH']}",
+            PYTHONPATH=str(source / "sdk/python/src"),
+            PYTHONDONTWRITEBYTECODE="1",
+            no_proxy="127.0.0.1",
+            MESON_LOG="error",
+        )
+        record_programs(release)
 
 
 if __name__ == "__main__":

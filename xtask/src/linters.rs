@@ -130,7 +130,7 @@ fn select(all: &[String], exceptions: &str, endings: &[&str]) -> anyhow::Result<
     Ok(all.iter().filter(is_checked).cloned().collect())
 }
 
-/// Returns whether a file is in the folder of a release, such as `tests/released/0.2.0`.
+/// Returns whether a file is in the folder of a release, such as `tests/released/0.6.0`.
 fn is_released(file: &str) -> bool {
     let below = file.strip_prefix("tests/released/");
     let folder = below.and_then(|path| path.split_once('/'));
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn all_files_but_exceptions_and_releases_are_checked() {
         let checked = ["new.py", "tests/released/a.py", "tests/released/tools/a.py"];
-        let others = ["a/old.py", "new.rs", "tests/released/0.2.0/python/a.py"];
+        let others = ["a/old.py", "new.rs", "tests/released/0.6.0/python/a.py"];
         let all = [checked, others].concat().into_iter().map(str::to_owned);
         let all: Vec<String> = all.collect();
         let selected = select(&all, "# old files\na/old.py\n", &PYTHON).unwrap();

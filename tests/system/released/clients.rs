@@ -1,13 +1,14 @@
-//! Runs released sessions and Python programs against a present coordinator, with present and with released clients.
+//! Runs the recorded session and Python programs against a present coordinator, with the present and the released client.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use meson_tests::{Dev, amount, available, binaries, needs, path, root, text};
+use meson_launcher::run;
+use meson_tests::{Dev, available, binaries, needs, path, root, text};
 use serde_json::Value;
 
-use super::records::{assert_kept, entries, lines, of_each_release, read, released, with_ending};
+use super::records::{assert_kept, entries, lines, read, recorded, release, with_ending};
 
 /// `record.py` starts its coordinator with the same options.
 const AGENTS: [&str; 4] = ["--agents", "2", "--resources", "cpus:4;mem:4096"];
@@ -25,18 +26,6 @@ impl Client {
             programs: binaries(),
             python: root().join("sdk/python/src"),
         }
-    }
-
-    /// Returns the client that `cargo xtask test` builds for a release. `None`: it is missing.
-    fn released(version: &str) -> Option<Self> {
-        let revision = read(&released().join(version).join("revision"));
-        let programs = root().join(format!(
-            ".meson/releases/{version}-{}-debug",
-            revision.trim()
-        ));
-        let python = programs.join("python");
-        let is_built = programs.join("mesonctl").is_file() && python.join("meson").is_dir();
-        available("released clients", is_built).then_some(Self { programs, python })
     }
 
     /// Runs a script with its arguments in `folder`, and returns the lines that it prints.
@@ -64,10 +53,11 @@ impl Client {
         lines(&String::from_utf8_lossy(&output.stdout))
     }
 
-    /// Runs the session of a release, and compares its JSON fields and the variables of its steps.
-    fn check_session(&self, session: &Path) {
+    /// Runs the recorded session, and compares its JSON fields and the variables of its steps.
+    fn check_session(&self) {
+        let session = recorded("session");
         let (dev, folder) = (Dev::start(&AGENTS), tempfile::tempdir().unwrap());
-        for file in entries(session) {
+        for file in entries(&session) {
             std::fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
         }
         let variables = self.run(&dev, "sh", &[&session.join("session.sh")], folder.path());
@@ -81,15 +71,15 @@ impl Client {
             );
         }
         for (name, present) in [("fields.txt", fields), ("variables.txt", variables)] {
-            let file = session.with_file_name(name);
+            let file = recorded(name);
             assert_kept(&file, &lines(&read(&file)), &present);
         }
     }
 
-    /// Runs the Python programs of a release, and compares their results.
-    fn check_python(&self, programs: &Path) {
+    /// Runs the recorded Python programs, and compares their results.
+    fn check_python(&self) {
         let (dev, folder) = (Dev::start(&AGENTS), tempfile::tempdir().unwrap());
-        for program in with_ending(programs, "py") {
+        for program in with_ending(&recorded("python"), "py") {
             let printed = self.run(&dev, "python3", &[&program], folder.path());
             let file = program.with_extension("txt");
             assert_kept(&file, &lines(&read(&file)), &printed);
@@ -123,17 +113,13 @@ fn add_fields(path: &str, value: &Value, fields: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn sessions_print_their_json_fields_and_variables() {
-    for session in of_each_release("session") {
-        Client::present().check_session(&session);
-    }
+fn session_prints_its_json_fields_and_variables() {
+    Client::present().check_session();
 }
 
 #[test]
 fn python_programs_give_their_results() {
-    for programs in of_each_release("python") {
-        Client::present().check_python(&programs);
-    }
+    Client::present().check_python();
 }
 
 #[test]
@@ -142,30 +128,46 @@ fn examples_of_the_guides_pass_their_checks() {
     if !needs::python_packages() {
         return;
     }
-    let (script, all) = (
-        released().join("check_guides.py"),
-        of_each_release("guides"),
+    let (script, guides) = (
+        root().join("tests/released/check_guides.py"),
+        recorded("guides"),
     );
-    for (index, guides) in all.iter().enumerate() {
-        let mut command = vec![script.as_path(), guides.as_path()];
-        command.extend(all[..index].iter().map(PathBuf::as_path));
-        let (dev, folder) = (Dev::start(&AGENTS), tempfile::tempdir().unwrap());
-        let printed = Client::present().run(&dev, "python3", &command, folder.path());
-        let checks = read(&guides.join("checks.jsonl")).lines().count();
-        let expected = format!("{checks} checks passed or are in an earlier record");
-        assert_eq!(printed, lines(&expected));
-    }
+    let (dev, folder) = (Dev::start(&AGENTS), tempfile::tempdir().unwrap());
+    let printed = Client::present().run(&dev, "python3", &[&script, &guides], folder.path());
+    let checks = read(&guides.join("checks.jsonl")).lines().count();
+    assert_eq!(printed, lines(&format!("{checks} checks passed")));
 }
 
 #[test]
-fn released_clients_work_with_the_present_coordinator() {
-    let versions = read(&released().join("clients.txt"));
-    for version in versions.lines().rev().take(amount(1, usize::MAX)) {
-        let Some(client) = Client::released(version) else {
-            return;
-        };
-        let release = released().join(version);
-        client.check_session(&release.join("session"));
-        client.check_python(&release.join("python"));
+fn released_python_package_works_with_the_coordinator() {
+    let folder = tempfile::tempdir().unwrap();
+    let (archive, source) = (
+        folder.path().join("python.tar"),
+        format!("{}:sdk/python/src", release().1),
+    );
+    let mut pack = Command::new("git");
+    pack.args(["archive", &source, "--output"]).arg(&archive);
+    run(pack.current_dir(root())).expect("the clone has the whole history");
+    run(Command::new("tar")
+        .arg("-xf")
+        .arg(&archive)
+        .current_dir(&folder))
+    .unwrap();
+    let python = folder.path().to_owned();
+    Client {
+        python,
+        ..Client::present()
+    }
+    .check_python();
+}
+
+/// This is a long test, because `cargo xtask test` must first build that program.
+#[test]
+fn released_mesonctl_works_with_the_coordinator() {
+    let (version, revision) = release();
+    let programs = root().join(format!(".meson/releases/{version}-{revision}-debug"));
+    if available("released clients", programs.join("mesonctl").is_file()) {
+        let python = programs.join("python");
+        Client { programs, python }.check_session();
     }
 }

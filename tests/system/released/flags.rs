@@ -1,18 +1,15 @@
 //! Released commands and flags still parse.
 
-use std::collections::BTreeSet;
 use std::process::Command;
 
 use meson_tests::{binaries, text};
 
-use super::records::{lines, of_each_release, read};
+use super::records::{read, recorded};
 
 #[test]
 fn commands_and_flags_parse() {
-    let files = of_each_release("flags.txt");
-    let all: BTreeSet<String> = files.iter().flat_map(|it| lines(&read(it))).collect();
     let mut refused = Vec::new();
-    for line in all {
+    for line in read(&recorded("flags.txt")).lines() {
         let mut words = line.split(' ');
         let mut program = Command::new(binaries().join(words.next().unwrap()));
         // The parser checks all words before `--help`, and the command does not run.

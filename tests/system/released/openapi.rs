@@ -8,7 +8,7 @@ use meson_tests::Dev;
 use meson_tests::provider::curl;
 use serde_json::{Value, json};
 
-use super::records::{assert_kept, lines, of_each_release, read};
+use super::records::{assert_kept, read, recorded};
 
 /// The statements of an OpenAPI document.
 #[derive(Default)]
@@ -163,24 +163,20 @@ fn routes_keep_their_parameters_and_fields() {
     let dev = Dev::start(&[]);
     let document = curl(&["--fail", &format!("{}/v1/openapi.json", dev.url())]);
     let present = Contract::of(&serde_json::from_str(&document).unwrap());
-    for file in of_each_release("routes.txt") {
-        assert_kept(&file, &lines(&read(&file)), &present.offers);
-    }
-    for file in of_each_release("openapi.json") {
-        let released = Contract::of(&serde_json::from_str(&read(&file)).unwrap());
-        assert_kept(&file, &released.offers, &present.offers);
-        let demands = present.new_demands(&released);
-        assert!(
-            demands.is_empty(),
-            "{} did not require {demands:#?}",
-            file.display()
-        );
-    }
+    let file = recorded("openapi.json");
+    let released = Contract::of(&serde_json::from_str(&read(&file)).unwrap());
+    assert_kept(&file, &released.offers, &present.offers);
+    let demands = present.new_demands(&released);
+    assert!(
+        demands.is_empty(),
+        "{} did not require {demands:#?}",
+        file.display()
+    );
 }
 
 #[test]
 fn comparison_finds_lost_fields_and_new_demands() {
-    let document: Value = serde_json::from_str(&read(&of_each_release("openapi.json")[0])).unwrap();
+    let document: Value = serde_json::from_str(&read(&recorded("openapi.json"))).unwrap();
     let released = Contract::of(&document);
     let changed = |pointer: &str, value: Value| {
         let mut document = document.clone();

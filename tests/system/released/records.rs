@@ -1,21 +1,19 @@
-//! Finds the records of all releases, and compares them with the present.
+//! Finds the record of the last release, and compares it with the present.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use meson_tests::root;
 
-/// Returns the folder that contains a folder for each release.
-pub(super) fn released() -> PathBuf {
-    root().join("tests/released")
+/// Returns the version and the revision of the last release.
+pub(super) fn release() -> (&'static str, &'static str) {
+    let line = include_str!("../../../chaos/previous-release");
+    line.trim().split_once(' ').unwrap()
 }
 
-/// Returns this file or folder of each release that has it. At least one release must have it.
-pub(super) fn of_each_release(name: &str) -> Vec<PathBuf> {
-    let paths = entries(&released()).into_iter().map(|it| it.join(name));
-    let paths: Vec<PathBuf> = paths.filter(|path| path.exists()).collect();
-    assert!(!paths.is_empty(), "no release has {name}");
-    paths
+/// Returns the path of a file or folder in its record.
+pub(super) fn recorded(name: &str) -> PathBuf {
+    root().join("tests/released").join(release().0).join(name)
 }
 
 /// Returns the files and folders in a folder, sorted.
@@ -52,7 +50,7 @@ pub(super) fn assert_kept(file: &Path, recorded: &BTreeSet<String>, present: &BT
     let missing: Vec<&String> = recorded.difference(present).collect();
     assert!(
         missing.is_empty(),
-        "the present code breaks {}; it lacks {missing:#?}; restore these in the code, and keep the record (see tests/released/README.md)",
+        "the present code breaks {}; it lacks {missing:#?}; restore these, or record an intended break as in tests/released/README.md",
         file.display()
     );
 }

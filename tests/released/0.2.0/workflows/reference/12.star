@@ -1,2 +1,0 @@
-ready = noop(title = "all data is ready")
-workflow(name = "example", flow = noop(name = "only"))

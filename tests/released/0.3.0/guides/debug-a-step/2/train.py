@@ -1,3 +1,0 @@
-# file: train.py
-print("loading data")
-print(open("sales.csv").read())

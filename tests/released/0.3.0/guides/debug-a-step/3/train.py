@@ -1,2 +1,0 @@
-# file: train.py
-print(open("sales.csv").read().strip().split(",")[1])

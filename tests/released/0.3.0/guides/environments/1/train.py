@@ -1,4 +1,0 @@
-# file: train.py
-import humanize
-
-print(humanize.intcomma(1234567))

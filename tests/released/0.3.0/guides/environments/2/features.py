@@ -1,3 +1,0 @@
-# file: features.py
-def mean(values):
-    return sum(values) / len(values)

@@ -1,4 +1,0 @@
-# file: version.py
-import sys
-
-print(sys.prefix)

@@ -1,2 +1,0 @@
-def train(sales):
-    return LinearRegression().fit(sales[["day"]], sales["amount"])

@@ -1,7 +1,0 @@
-# file: sales.star
-month = param(default = "2026-11")
-
-prepare = python(call = "steps.py:prepare", outputs = ["sales"])
-total = python(call = "steps.py:total", inputs = {"sales": prepare.sales}, outputs = ["sum"])
-
-workflow(name = "sales", params = [month], flow = prepare >> total)

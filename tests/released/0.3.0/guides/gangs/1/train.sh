@@ -1,3 +1,0 @@
-# file: train.sh
-echo "rank $RANK of $WORLD_SIZE"
-# python3 train.py

@@ -1,4 +1,0 @@
-# file: hello.py
-import sys
-
-print(f"Hello, {sys.argv[1]}!")

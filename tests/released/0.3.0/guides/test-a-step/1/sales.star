@@ -1,4 +1,0 @@
-# file: sales.star
-train = python(script = "train.py", args = [10], output = ["total"])
-
-workflow(name = "sales", flow = train)

@@ -1,5 +1,0 @@
-import sys
-
-import meson
-
-meson.output(letters=len(sys.argv[1]))

@@ -1,3 +1,0 @@
-report = scala(script = "a.scala", args = ["weekly"])
-job    = scala(script = "app.jar", main_class = "com.example.Job", args = [10])
-workflow(name = "example", flow = noop(name = "only"))

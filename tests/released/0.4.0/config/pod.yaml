@@ -1,2 +1,0 @@
-spec:
-  runtimeClassName: nvidia

@@ -1,1 +1,0 @@
-folder = meson.Run("last").checkpoint("train", to="saved")

@@ -1,3 +1,0 @@
-@workflow(triggers=[on_artifact("model", owner="ml")])
-def serve(model=None):
-    publish(model)

@@ -1,7 +1,0 @@
-# file: with_transformers.py
-from meson.callbacks.transformers import train
-from transformers import Trainer, TrainingArguments
-
-def fit(model, data):
-    arguments = TrainingArguments("out", save_strategy="epoch", logging_strategy="epoch", save_total_limit=1)
-    train(Trainer(model, arguments, train_dataset=data))

@@ -1,6 +1,0 @@
-a = noop()
-b = noop()
-c = noop()
-d = noop()
-
-workflow(name = "diamond", flow = a >> [b, c] >> d)

@@ -1,1 +1,0 @@
-event = Webhook(secret).verify(body, headers)

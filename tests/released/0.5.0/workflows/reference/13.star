@@ -1,2 +1,0 @@
-train = python(script = "train.py", where = "attributes.disk == 'ssd' && zone != 'c'")
-workflow(name = "example", flow = noop(name = "only"))
