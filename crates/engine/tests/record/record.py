@@ -17,7 +17,6 @@ from chains import store_chain
 from continued import store_commands, store_continued_runs
 from dynamic import store_dynamic_runs
 from kinds import store_kinds, store_spark_run
-from old_names import store_old_names
 from owners import store_owners
 from races import store_races, store_sleeping_run
 from refusals import store_refused_start
@@ -61,7 +60,7 @@ def record_coordinator(release: Release, target: Path) -> None:
 
 def record_deployments(release: Release, target: Path) -> None:
     start_coordinator(release)
-    for store in (store_kinds, store_scripts_in_place, store_old_names, store_spark_run):
+    for store in (store_kinds, store_scripts_in_place, store_spark_run):
         store(release)
     release.save_data(target / "deployments.tar.gz", projects=())
     release.save_answers(target / "deployments.json")
