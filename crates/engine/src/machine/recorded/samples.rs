@@ -792,6 +792,10 @@ fn continuation() -> Vec<RunEvent> {
                 ..Reads::unknown()
             })),
         },
+        RunEvent::ResultSearched {
+            instance: second.clone(),
+            reuse: Reuse::Files("recommend-1".to_owned()),
+        },
         RunEvent::FilesGiven {
             instance: second.clone(),
             folder: Some(SavedFolder {
