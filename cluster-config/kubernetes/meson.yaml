@@ -64,7 +64,7 @@ data:
     kind = "kubernetes"
     namespace = "meson"
     image = "registry.example/python:3.13"
-    executor.image = "registry.example/meson:0.6"
+    executor.image = "registry.example/meson:0.7"
     pull_secrets = []
     pod_template = "pod.yaml"
     [pool.nodes.general]
@@ -149,7 +149,7 @@ spec:
                 labelSelector: { matchLabels: { app: meson } }
       containers:
         - name: mesond
-          image: registry.example/meson:0.6
+          image: registry.example/meson:0.7
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }

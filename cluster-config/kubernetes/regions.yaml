@@ -1,5 +1,5 @@
 # Values for one cluster in three regions: see docs/operations/helm-growth.md. Each release gets this file, and its own `region`.
-image: registry.example/meson:0.6
+image: registry.example/meson:0.7
 stepImage: python:3.13
 ownSecrets: true
 

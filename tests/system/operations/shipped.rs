@@ -164,7 +164,7 @@ fn file_for_kubernetes_works() {
         "# kubeconfig = \"kubeconfig\"",
         &format!("kubeconfig = {:?}", kubernetes.kubeconfig("admin")),
     );
-    for image in ["python:3.13", "meson:0.6"] {
+    for image in ["python:3.13", "meson:0.7"] {
         site.replace(&format!("registry.example/{image}"), IMAGE);
     }
     start_secure(&mut site, &kubernetes.host());

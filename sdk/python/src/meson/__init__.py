@@ -18,7 +18,7 @@ if sys.version_info < (3, 9):
     raise ImportError("meson needs Python 3.9 or later, but this is Python {}.{}".format(*sys.version_info))
 
 # Equals the version in Cargo.toml; see tests/test_version.py. A step has neither that file nor the metadata of a wheel.
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 # Type checkers treat this name as true. `typing` would take several milliseconds to import.
 TYPE_CHECKING = False
