@@ -16,7 +16,6 @@ const POOL: &str = "default";
 struct File {
     node: Node,
     cluster: Option<Cluster>,
-    #[serde(alias = "spill")]
     failover: Option<Failover>,
     pool: Vec<Pool>,
     #[serde(default)]

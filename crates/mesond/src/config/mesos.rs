@@ -84,7 +84,7 @@ pub(crate) struct Pool {
     pub(crate) vacate_before_s: Option<u64>,
     #[serde(default)]
     pub(crate) pacing: Pacing,
-    #[serde(default, alias = "brake")]
+    #[serde(default)]
     pub(crate) circuit_breaker: CircuitBreaker,
     /// Fill agents one after the other (`pack`), or distribute tasks over all agents (`spread`).
     #[serde(default)]
@@ -146,10 +146,8 @@ pub(crate) struct CircuitBreaker {
     /// Count losses within this number of seconds.
     window_s: u64,
     /// Ignore losses on fewer agents than this.
-    #[serde(alias = "least_agents")]
     min_agents: usize,
     /// Resume launches after this number of seconds without a loss.
-    #[serde(alias = "calm_s")]
     cooldown_s: u64,
 }
 

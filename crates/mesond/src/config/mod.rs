@@ -22,7 +22,6 @@ mod pools;
 mod prices;
 #[cfg(test)]
 mod reference;
-mod renamed;
 mod retention;
 mod runs;
 mod shared;
@@ -57,7 +56,6 @@ pub(crate) use self::notify::{Address, NotifyTarget};
 pub(crate) use self::owners::{OwnerEntry, terms};
 pub(crate) use self::pool_keys::{Packing, worker_life_s};
 pub(crate) use self::pools::AnyPool;
-use self::renamed::OldKey;
 pub(crate) use self::retention::Retention;
 pub(crate) use self::runs::Runs;
 use self::sign_on::SignOnProvider;
@@ -124,7 +122,7 @@ pub(crate) struct Config {
     pub(crate) pools: Vec<AnyPool>,
     #[serde(default)]
     pub(crate) runs: Runs,
-    #[serde(default, alias = "spill")]
+    #[serde(default)]
     pub(crate) failover: Failover,
     // `None`: `mesond dev` accepts all targets, and writes their notifications to its log.
     #[serde(default = "no_targets")]
@@ -224,9 +222,6 @@ impl Config {
             path: path.to_owned(),
             reason,
         };
-        for OldKey { line, old, new } in renamed::find(text).map_err(invalid)? {
-            tracing::warn!(file = %path.display(), line, old, new, "configuration key has a new name");
-        }
         toml::from_str(text).map_err(|error| invalid(syntax::describe(text, &error)))
     }
 

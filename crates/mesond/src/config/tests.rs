@@ -148,45 +148,22 @@ fn user_is_required_if_the_coordinator_runs_as_root() {
 }
 
 #[test]
-fn old_keys_give_the_same_configuration_and_their_lines() {
-    let new = "circuit_breaker = { min_agents = 7, cooldown_s = 9 }\n[failover]\nafter_ms = 5000";
-    let old = "brake = { least_agents = 7, calm_s = 9 }\n[spill]\nafter_ms = 5000";
-    let [new, old] = [new, old].map(|keys| format!("{GOOD}{keys}"));
-    let values = |text: &str| {
-        let config = read(text).unwrap();
-        format!("{:?}", (config.failover, config.pools))
-    };
-    assert_eq!(values(&old), values(&new));
-    assert_eq!(renamed::find(&new).unwrap(), []);
-    let found = renamed::find(&old).unwrap();
-    let mut found: Vec<_> = found.iter().map(|key| (key.line, key.new)).collect();
-    found.sort_unstable();
-    let expected = [
-        (14, "circuit_breaker"),
-        (14, "cooldown_s"),
-        (14, "min_agents"),
-        (15, "failover"),
-    ];
-    assert_eq!(found, expected);
-}
-
-#[test]
-fn old_and_new_name_of_a_key_together_are_refused() {
-    for (keys, old) in [
-        ("[spill]\n[failover]", "spill"),
-        ("brake = {}\ncircuit_breaker = {}", "brake"),
-        ("brake = { calm_s = 1, cooldown_s = 1 }", "calm_s"),
+fn deleted_key_is_refused_with_its_line_and_the_present_keys() {
+    for (keys, old, new) in [
+        ("[spill]", "spill", "failover"),
+        ("brake = {}", "brake", "circuit_breaker"),
+        ("circuit_breaker = { calm_s = 1 }", "calm_s", "cooldown_s"),
+        (
+            "circuit_breaker = { least_agents = 1 }",
+            "least_agents",
+            "min_agents",
+        ),
     ] {
         let error = read(&format!("{GOOD}{keys}")).unwrap_err();
-        let expected = format!("line 14: cannot use both `{old}` and");
-        assert!(error.contains(&expected), "{error}");
+        for part in ["line 14", old, new] {
+            assert!(error.contains(part), "{error}");
+        }
     }
-}
-
-#[test]
-fn own_names_are_not_taken_for_old_keys() {
-    let text = format!("{GOOD}users = {{ brake = \"a\", spill = \"b\" }}");
-    assert_eq!(renamed::find(&text).unwrap(), []);
 }
 
 #[test]
