@@ -31,7 +31,7 @@ pub(super) struct Execution {
     pub(super) concurrent: Vec<TaskId>,
 }
 
-/// Returns the record of an attempt. Some iterations share one, and some have none, as from an executor of release 0.4.
+/// Returns the record of an attempt. Some iterations share one, and some have none.
 fn reads(task: &TaskId) -> Option<Reads> {
     let kind = task.to_string().bytes().map(usize::from).sum::<usize>() % 4;
     let mut reads = Reads::default();

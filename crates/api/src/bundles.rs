@@ -51,7 +51,7 @@ pub(crate) async fn put(
         destination.put_bundle(&state, &digest, bytes).await?;
     } else if index.is_none() {
         verify(&bytes, &digest)?;
-        let stored = place.files(&state, &owner).await?.put_bytes(bytes).await;
+        let stored = place.files(&owner)?.put_bytes(bytes).await;
         stored.map_err(|error| Refusal::store("store a bundle", &error))?;
     }
     if let Some(receipt) = receipt(&caller, &sight, &digest) {

@@ -62,7 +62,7 @@ impl Destination {
         sight: &Sight,
     ) -> Result<BlobStore, Refusal> {
         let (owner, place) = self.resolve(state, caller, sight).await?;
-        place.files(state, &owner).await
+        place.files(&owner)
     }
 
     pub(crate) async fn resolve(

@@ -176,7 +176,6 @@ mod tests {
                 detail: here.detail(),
             };
             for error in [here, there] {
-                // Release 0.4 knows this kind, and tries again.
                 assert_eq!(error.kind(), ErrorKind::Unavailable);
                 let response = Refusal::from(error).error_response();
                 assert_eq!(response.status().as_u16(), status);

@@ -39,9 +39,6 @@ pub(crate) struct AppendQuery {
     /// The body repeats earlier parts, which can be deleted.
     #[serde(default)]
     merge: bool,
-    /// Has no effect.
-    #[expect(dead_code, reason = "release 0.2 has offered it")]
-    limit: Option<usize>,
 }
 
 pub(crate) fn task_id(task: &str) -> Result<TaskId, Refusal> {
@@ -76,12 +73,6 @@ pub(crate) async fn append(
 ) -> Result<HttpResponse, Refusal> {
     let key = key(&path.0, &path.1)?;
     let bytes = read_body(body, MAX_LOG_BYTES, "a part of a log").await?;
-    // The previous release would list the stream, and refuse to read it.
-    if matches!(key.stream.as_str(), ORDER | METRICS)
-        && !state.engine.supports(ClusterVersion::INTERNAL_LOGS).await?
-    {
-        return Ok(HttpResponse::NoContent().finish());
-    }
     let logs = place.logs(&key.run).await?;
     let stored = match query.merge {
         true => logs.merge(&key, query.offset, bytes).await,

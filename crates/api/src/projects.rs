@@ -23,8 +23,6 @@ use crate::options::ApiOptions;
 
 /// The client needs the rest of its time limit to send the project without the store.
 const LOOKUPS_WITHIN: Duration = Duration::from_secs(15);
-const TOO_OLD: &str = "cannot store a project in chunks: this needs cluster version 5";
-const UPGRADE: &str = "run `mesonctl cluster upgrade`";
 /// The end of a tar file.
 static END: [u8; 1024] = [0; 1024];
 
@@ -44,10 +42,7 @@ pub(crate) async fn missing(
         missing: Vec::new(),
         problem: Some(problem),
     };
-    if !state.engine.supports(ClusterVersion::CHUNKED_CODE).await? {
-        return Ok(refused(format!("{TOO_OLD}; {UPGRADE}")));
-    }
-    let area = match place.files(state, owner).await {
+    let area = match place.files(owner) {
         Err(refusal) if place.store.refusal().is_some() => return Ok(refused(refusal.to_string())),
         area => area?,
     };
@@ -78,10 +73,7 @@ pub(crate) async fn put(
     bundle: &Bytes,
     index: &Index,
 ) -> Result<(), Refusal> {
-    if !state.engine.supports(ClusterVersion::CHUNKED_CODE).await? {
-        return Err(Refusal::bad_request(TOO_OLD, UPGRADE));
-    }
-    let area = place.files(state, owner).await?;
+    let area = place.files(owner)?;
     let stored = state
         .stores
         .ask(&place.store, Box::pin(area.put_project(bundle, index)));

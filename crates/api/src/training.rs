@@ -99,13 +99,7 @@ pub(crate) async fn save(
             task: task.to_string(),
             number,
         });
-        label_checkpoint(
-            &place.files(&state, &owner).await?,
-            &digest,
-            bytes,
-            saver.as_ref(),
-        )
-        .await;
+        label_checkpoint(&place.files(&owner)?, &digest, bytes, saver.as_ref()).await;
     }
     Ok(HttpResponse::Ok().json(saved))
 }

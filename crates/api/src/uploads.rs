@@ -118,7 +118,7 @@ fn not_stored(error: Error) -> Refusal {
             "other_content",
             "send the content that has this digest",
         ),
-        Error::List { .. } | Error::NoPieces => (StatusCode::UNPROCESSABLE_ENTITY, "bad_list", ""),
+        Error::List { .. } => (StatusCode::UNPROCESSABLE_ENTITY, "bad_list", ""),
         Error::MissingPiece { .. } => (StatusCode::CONFLICT, "missing_piece", ""),
         _ => return Refusal::store("store an artifact", &error),
     };
@@ -136,10 +136,9 @@ async fn place_of_piece(
     digest: &Digest,
     bytes: u64,
 ) -> Result<UploadPlace, Refusal> {
-    let takes_pieces = sight.engine.supports(ClusterVersion::UPLOADS).await?;
-    let exists = takes_pieces && store.size(digest).await.map_err(not_stored)? == Some(bytes);
+    let exists = store.size(digest).await.map_err(not_stored)? == Some(bytes);
     Ok(UploadPlace {
-        takes_pieces,
+        takes_pieces: true,
         is_stored: exists && sight.engine.keeps_piece(&digest.to_string()).await,
         ..UploadPlace::default()
     })
@@ -153,16 +152,12 @@ pub(crate) async fn output_target(
     path: Path<(String, String)>,
     query: Query<TargetQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let (digest, store) = (
-        digest(&path.1)?,
-        place.files(&state, &owner_of(caller)).await?,
-    );
+    let (digest, store) = (digest(&path.1)?, place.files(&owner_of(caller))?);
     let mut place = match query.piece {
         true => place_of_piece(&sight, &store, &digest, query.bytes).await?,
         false => UploadPlace {
             file: local_file(&state, &store, &digest),
             is_stored: store.can_skip(&digest, query.bytes).await
-                && sight.engine.supports(ClusterVersion::UPLOADS).await?
                 && sight.engine.keeps_piece(&digest.to_string()).await,
             ..UploadPlace::default()
         },
@@ -200,7 +195,7 @@ pub(crate) async fn output_list(
     path: Path<(String, String)>,
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
-    let store = place.files(&state, &owner_of(caller)).await?;
+    let store = place.files(&owner_of(caller))?;
     unless_stalled(
         &sight,
         receive_list(&sight, &store, &uploads, &path.1, body),
@@ -228,10 +223,6 @@ async fn receive_list(
     name: &str,
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
-    // The retention of release 0.2 would delete the pieces.
-    if !sight.engine.supports(ClusterVersion::UPLOADS).await? {
-        return Err(not_stored(Error::NoPieces));
-    }
     let (digest, _permit) = (digest(name)?, uploads.acquire().await?);
     let list = timeout(
         10 * PAUSE_TIMEOUT,
@@ -265,7 +256,7 @@ pub(crate) async fn output(
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let digest = digest(&path.1)?;
-    let store = place.files(&state, &owner_of(caller)).await?;
+    let store = place.files(&owner_of(caller))?;
     let is_detour = store.allows_signed_put(&digest).await.map_err(not_stored)?;
     let stored = unless_stalled(
         &sight,

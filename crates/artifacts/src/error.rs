@@ -75,8 +75,6 @@ pub enum Error {
         "cannot store a list of pieces: a piece is missing in the store ({digest}); send the pieces again"
     )]
     MissingPiece { digest: Digest },
-    #[error("cannot store a piece: this needs cluster version 3; run `mesonctl cluster upgrade`")]
-    NoPieces,
     #[error("cannot read {url}: {problem}")]
     External {
         url: String,

@@ -13,7 +13,6 @@ use crate::cutting::Content;
 use crate::digest::Digest;
 use crate::error::{Error, blocking};
 use crate::pieces::{MAX_LIST_BYTES, PIECE_BYTES, Piece, PieceList};
-use crate::upload::PendingUpload;
 
 /// An upload starts again this often if pieces are missing at its end.
 const REPEATS: usize = 2;
@@ -30,7 +29,7 @@ pub trait BlobSink: Sync {
     fn put(&self, digest: Digest, content: Bytes)
     -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Stores a piece, unless the store has it. Returns [`Error::NoPieces`] if the cluster cannot store pieces.
+    /// Stores a piece, unless the store has it.
     fn put_piece(
         &self,
         digest: Digest,
@@ -43,9 +42,6 @@ pub trait BlobSink: Sync {
         blob: &BlobRef,
         list: Bytes,
     ) -> impl Future<Output = Result<(), Error>> + Send;
-
-    /// Stores a large blob without pieces.
-    fn put_whole(&self, content: &PendingUpload) -> impl Future<Output = Result<(), Error>> + Send;
 }
 
 /// Stores a file or a directory. It is durable when this returns.
@@ -60,10 +56,6 @@ pub async fn send(sink: &impl BlobSink, path: &Path, links: Links) -> Result<Blo
         sink.begin(content.expected_bytes);
         match send_pieces(sink, &content).await {
             Err(Error::MissingPiece { .. }) if repeats < REPEATS => repeats += 1,
-            Err(Error::NoPieces) => {
-                let whole = PendingUpload::read(path, links).await?;
-                return sink.put_whole(&whole).await.map(|()| whole.blob());
-            }
             sent => return sent,
         }
     }

@@ -76,7 +76,6 @@ fn enqueue(n: u32, term: u64, observer: &Recipient<Signal>) -> Enqueue {
         owner: String::new(),
         backlog: None,
         is_recount: false,
-        payload: Default::default(),
         term,
         observer: observer.clone(),
     }

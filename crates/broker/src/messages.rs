@@ -49,10 +49,8 @@ pub struct Enqueue {
     pub backlog: Option<Backlog>,
     /// Whether the attempt is requested already, and only its backlog is news.
     pub is_recount: bool,
-    /// The payload of [`Confirm`], for brokers of release 0.1, which read it here. Empty in newer clusters.
-    pub payload: Bytes,
     /// The Raft term in which the sender's coordinator leads the run's shard. A message of an earlier term has come too
-    /// late, and is ignored. 0: unknown, as from release 0.1.
+    /// late, and is ignored.
     pub term: u64,
     /// Receives the signals of this attempt.
     pub observer: Recipient<Signal>,
@@ -266,6 +264,6 @@ pub enum AttemptState {
     },
     /// The attempt was killed on request.
     Killed,
-    /// The worker in [`Update::agent`] has not begun the attempt, and never will. Needs cluster version 4.
+    /// The worker in [`Update::agent`] has not begun the attempt, and never will.
     Returned,
 }

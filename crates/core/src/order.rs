@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 /// Depth from which [`Order::tree`] returns graphs. Deeper trees would exceed the limits of a flow.
-pub(crate) const MAX_DEPTH: u32 = 16;
+const MAX_DEPTH: u32 = 16;
 
 /// A flow of items.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Order {
     }
 
     /// Arranges some of the items, which are [sorted](Self::sorted).
-    pub(crate) fn arrange(&self, items: Vec<usize>, depth: u32) -> Tree {
+    fn arrange(&self, items: Vec<usize>, depth: u32) -> Tree {
         if let [item] = items[..] {
             return Tree::Item(item);
         }

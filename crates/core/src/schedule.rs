@@ -22,7 +22,6 @@ use utoipa::ToSchema;
 
 use crate::suggest::hint;
 use crate::units::{Duration, TimeError, Timestamp};
-use crate::version::ClusterVersion;
 
 /// The time zone of a cron line without one.
 pub const UTC: &str = "UTC";
@@ -117,7 +116,7 @@ impl Timetable {
             Times::Every(period) => return Err(ScheduleError::Period(*period)),
         };
         let zone = find_zone(timezone)?;
-        let cron = parse(line, true).map_err(|error| ScheduleError::Line {
+        let cron = parse(line).map_err(|error| ScheduleError::Line {
             line: line.clone(),
             reason: error.to_string(),
         })?;
@@ -182,23 +181,12 @@ impl Timetable {
     }
 }
 
-impl Times {
-    /// Returns the cluster version that can follow these times. Release 0.2 does not know steps like `0/15`.
-    #[must_use]
-    pub fn needs(&self) -> ClusterVersion {
-        match self {
-            Self::Cron { line, .. } if parse(line, false).is_err() => ClusterVersion::CRON_STEPS,
-            _ => ClusterVersion::AUTOMATION,
-        }
-    }
-}
-
-/// Parses a cron line. With `open_steps`, `5/15` means every 15th value from 5 on.
-fn parse(line: &str, open_steps: bool) -> Result<Cron, croner::errors::CronError> {
+/// Parses a cron line. `5/15` means every 15th value from 5 on.
+fn parse(line: &str) -> Result<Cron, croner::errors::CronError> {
     let parser = CronParser::builder()
         .year(Year::Disallowed)
         .fixed_time_rule(FixedTimeRule::NoWildcard)
-        .sloppy_ranges(open_steps);
+        .sloppy_ranges(true);
     parser.build().parse(line)
 }
 

@@ -28,10 +28,10 @@ pub struct Search {
     pub first_rung: u32,
     /// One of this many trials continues at a rung. The next rung has this many times the epochs.
     pub reduction: u32,
-    /// Whether each logged step is an epoch, and a stopped trial never continues. Needs cluster version 4.
+    /// Whether each logged step is an epoch, and a stopped trial never continues.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_checkpoints: bool,
-    /// The names of settings that no variable can have, like `optimizer.lr`, by variable. Needs cluster version 4.
+    /// The names of settings that no variable can have, like `optimizer.lr`, by variable.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: BTreeMap<String, String>,
 }
@@ -39,7 +39,7 @@ pub struct Search {
 /// A step of the metric, and its value there.
 pub type Logged = (i64, Score);
 
-/// How far a trial has come. Needs cluster version 4.
+/// How far a trial has come.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Course {
     pub epochs: u32,

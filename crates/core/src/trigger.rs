@@ -24,7 +24,7 @@ pub enum Trigger {
     Signal(String),
     /// A new artifact with this name, of the same owner. For an [alias](crate::alias): each move of it.
     Artifact(String),
-    /// A new artifact of an owner that shares with the owner of the workflow. Needs cluster version 3.
+    /// A new artifact of an owner that shares with the owner of the workflow.
     SharedArtifact { name: String, owner: Owner },
 }
 

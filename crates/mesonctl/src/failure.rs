@@ -52,11 +52,6 @@ impl Failure {
         }
     }
 
-    /// Returns whether the coordinator lacks the route, because it has an earlier release.
-    pub(crate) fn is_unknown_route(&self) -> bool {
-        matches!(self, Self::Input(text) if text.starts_with("unknown route "))
-    }
-
     /// Adds a line to the message.
     pub(crate) fn and(mut self, line: &str) -> Self {
         let (Self::RunFailed(text)

@@ -11,7 +11,7 @@ use meson_consensus::{ConsensusNode, NodeId};
 use meson_engine::machine::ShardMachine;
 use meson_engine::options::{Addresses, DRILL, EngineOptions};
 use meson_engine::standby::{REPLACED, is_replaced};
-use meson_engine::{AtLimit, Engine, bootstrap, cluster_clock};
+use meson_engine::{AtLimit, Engine, bootstrap, cluster_clock, refuse_old_members};
 use tokio::sync::{Mutex, watch};
 
 use crate::certificates::Certificates;
@@ -224,10 +224,12 @@ impl Coordinator {
                 let raft;
                 (topology, raft) = member.prepare(&config, cluster, &starting).await?;
                 let own = NodeId::new(config.node.id);
-                let (clock, is_replaced) = tokio::join!(
+                let (clock, is_replaced, members) = tokio::join!(
                     cluster_clock(system::now, own, &raft.members, &*options.peers),
-                    is_replaced(own, &topology, &*options.peers)
+                    is_replaced(own, &topology, &*options.peers),
+                    refuse_old_members(&*options.peers)
                 );
+                members?;
                 if is_replaced {
                     return Err(Unusable::Damaged(REPLACED.to_owned()).into());
                 }

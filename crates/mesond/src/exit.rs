@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 
 use meson_certs::CertError;
 use meson_consensus::OpenError;
+use meson_engine::OldMember;
 use meson_protocol::secret::SecretError;
 
 use crate::config::ConfigError;
@@ -29,6 +30,7 @@ fn is_misconfigured(error: &anyhow::Error) -> bool {
     error.is::<ConfigError>()
         || error.is::<SecretError>()
         || error.is::<NeedsRestore>()
+ || error.is::<OldMember>()
 || Unusable::of(error).is_some()
         // After a boot, the clock may be wrong for a moment.
         || matches!(error.downcast_ref(), Some(cert) if !matches!(cert, CertError::NotValidYet { .. }))

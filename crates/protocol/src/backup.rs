@@ -70,7 +70,7 @@ pub const FORMAT: u32 = 2;
 /// Returns the format for a cluster version. Each release that can run this version can write and restore it.
 #[must_use]
 pub fn format_of(version: Option<u32>) -> u32 {
-    if version >= Some(ClusterVersion::WORKFLOW_BACKUPS.0) {
+    if version >= Some(ClusterVersion::V4.0) {
         FORMAT
     } else {
         1

@@ -54,7 +54,7 @@ pub fn fitting<'p>(paths: impl IntoIterator<Item = &'p String>) -> Vec<String> {
     paths.into_iter().take_while(fits).cloned().collect()
 }
 
-/// Returns the program of a check. Only an executor of release 0.5 runs it, and gives no answer.
+/// Returns the program of a check. A task needs one, but the executor does not run it.
 #[must_use]
 pub fn program() -> LaunchKind {
     LaunchKind::Shell(ResolvedText(vec![Piece::Text(":".to_owned())]))

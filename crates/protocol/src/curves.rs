@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire;
 
-/// The stream with a line for each value: the step, the name and the value. Needs cluster version 3.
+/// The stream with a line for each value: the step, the name and the value.
 pub const METRICS: &str = "metrics";
 /// Maximum number of metrics of an attempt.
 pub const MAX_METRICS: usize = 200;

@@ -1,4 +1,4 @@
-//! Two hidden streams of a task, beside `stdout` and `stderr`. Both need cluster version 3.
+//! Two hidden streams of a task, beside `stdout` and `stderr`.
 
 use serde::{Deserialize, Serialize};
 

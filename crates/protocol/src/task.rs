@@ -67,14 +67,10 @@ pub struct TaskPayload {
     /// Permissions to read artifacts, by their digests.
     #[serde(default)]
     pub grants: BTreeMap<String, Secret>,
-    /// The object store, which coordinators of release 0.1 send. Later ones leave its URL empty.
-    /// Executors of release 0.1 need the field.
-    #[serde(default)]
-    pub store: StoreLocation,
     /// `None`: the task ends with this attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<WorkerTerms>,
-    /// Hides names in the record of reads. `None`: the cluster version is below 6.
+    /// Hides names in the record of reads. `None`: from a coordinator of release 0.6 that has just started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name_key: Option<NameKey>,
 }
@@ -85,7 +81,7 @@ pub struct WorkerTerms {
     pub pool: String,
     /// The worker takes no attempt later than this after its start.
     pub life: Duration,
-    /// Whether all coordinators know windows.
+    /// Whether the worker may ask for a window.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allows_window: bool,
 }
@@ -110,7 +106,6 @@ impl TaskPayload {
                 items: BTreeMap::new(),
                 outputs: Vec::new(),
                 produces: Vec::new(),
-                files: None,
                 resources: Resources::DEFAULT,
                 require: None,
                 prefer: None,
@@ -137,7 +132,6 @@ impl TaskPayload {
             store_authority: None,
             token: Secret::default(),
             grants: BTreeMap::new(),
-            store: StoreLocation::default(),
             worker: None,
             name_key: None,
         }
@@ -167,22 +161,6 @@ impl TaskPayload {
 /// The variable with the number of threads for a step without `cpus`. The broker sets it if its machine has idle cores.
 pub const THREADS: &str = "MESON_THREADS";
 
-/// The address of an object store, with its credentials.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct StoreLocation {
-    /// `file:///folder` or `s3://bucket/prefix`.
-    pub url: String,
-    /// Endpoint, region and credentials, under the names that the store uses.
-    #[serde(default)]
-    pub options: BTreeMap<String, String>,
-}
-
-impl std::fmt::Debug for StoreLocation {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} (secret)", self.url)
-    }
-}
-
 /// The response to `POST /v1/tasks/{task}/outputs/{digest}`: where the executor uploads an output.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct UploadPlace {
@@ -193,7 +171,7 @@ pub struct UploadPlace {
     /// Headers that the signed request needs.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
-    /// For a piece: whether the cluster can store pieces. Otherwise, upload the whole content.
+    /// True for a piece. Without it, clients and executors of release 0.6 upload the whole content.
     #[serde(default)]
     pub takes_pieces: bool,
     /// For a piece: whether the store has it and keeps it, so that it needs no upload.
@@ -317,7 +295,7 @@ pub struct TaskResult {
     /// The time in the [token](crate::token::ClusterSecret::token_at) of the attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entered_at: Option<Timestamp>,
-    /// `None`: the executor has release 0.4, or the step has not started.
+    /// `None`: the step has not started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads: Option<Box<meson_core::run::Reads>>,
 }

@@ -88,7 +88,7 @@ impl ClusterSecret {
     /// Returns the token of an attempt whose data belongs to `place`, like `MAC~1795449600000.eu.eu.eu-west`.
     ///
     /// After a delete or a restore, another execution can have the same task id. `entered_at`, the time at which the run has reached the
-    /// step, tells them apart. It needs cluster version 4, like any other than the default place.
+    /// step, tells them apart.
     pub fn token_at(
         &self,
         task: &TaskId,

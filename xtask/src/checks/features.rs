@@ -3,7 +3,7 @@
 use super::Source;
 
 /// Parts of the paths of tests and of migrations of the state.
-const EXEMPT: &str = "tests /recorded/ machine/positional machine/upgrade mesond/src/convert";
+const EXEMPT: &str = "tests /recorded/ /migration/ mesond/src/convert protocol/src/backup";
 
 pub(super) fn check(sources: &[Source]) -> Vec<String> {
     let mut findings = Vec::new();

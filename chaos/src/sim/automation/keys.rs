@@ -12,7 +12,6 @@ pub(super) async fn story(users: Users) -> Result<String> {
     )?;
     let submit = |owner| users.submit(owner, &definition, "once", json!({}));
     let first = submit("ml").await;
-    users.until_upgraded().await;
     users.rest(20_000).await;
     let (other, again) = (submit("ads").await, submit("ml").await);
     ensure!(first == again, "one key has the runs {first} and {again}");

@@ -81,7 +81,6 @@ struct Done {
 }
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    users.until_version_3().await;
     let settings = Settings::choose(&users).await;
     try_join_all(OWNERS.map(|owner| deploy(&users, owner))).await?;
     let waiting = compile(

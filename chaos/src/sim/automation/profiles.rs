@@ -13,7 +13,6 @@ const ROUNDS: u64 = 4;
 const FIRST_REQUEST_MIB: u64 = 256;
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    users.until_version_3().await;
     let definition = compile(&format!(
         "mib = param(default = 1)
          measured = command(run = 'true', resources = auto(cpus = 0.1, mem = '{FIRST_REQUEST_MIB}m', max_mem = '2g'))

@@ -31,7 +31,6 @@ async fn set_secret(engine: &Engine, exists: bool) -> Result<(), EngineError> {
 }
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    users.until_upgraded().await;
     let change = async |engine: Engine, exists: bool| set_secret(&engine, exists).await;
     users.request(true, change).await;
     let definition = compile(&format!(

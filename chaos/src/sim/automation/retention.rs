@@ -15,7 +15,6 @@ const TOLERANCE_MS: u64 = 100;
 
 /// Deletes a run with a child run, and starts it again with its key. The child must run again.
 pub(super) async fn deletion(users: Users) -> Result<String> {
-    users.until_version_3().await;
     let parent = "inner = run_workflow('child.star')
                   workflow(name = 'parent', flow = inner)";
     let child = "again = work('true')

@@ -6,7 +6,6 @@ use serde_json::json;
 use super::users::{Users, compile, output};
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    users.until_events_are_ordered().await;
     let definition = compile(
         "prefix = param()
          before = work('sleep 0.5')

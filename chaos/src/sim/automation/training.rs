@@ -33,7 +33,6 @@ pub(super) async fn checkpoints(users: Users) -> Result<String> {
             ""
         }
     ))?;
-    users.until_version_3().await;
     let (tasks, mut runs) = (Tasks::new(&users, "fit", 12), 0);
     while users.go_on(runs) {
         let run = users.submit("ml", &definition, runs, json!({})).await;
@@ -50,7 +49,6 @@ pub(super) async fn search(users: Users) -> Result<String> {
          best = best_trial(trials)
          workflow(name = 'search', flow = trials >> best)",
     )?;
-    users.until_version_3().await;
     let (tasks, mut ended) = (Tasks::new(&users, "trial", EPOCHS), Vec::new());
     while users.go_on(ended.len()) {
         let run = users

@@ -23,7 +23,6 @@ struct Episode {
 }
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    users.until_events_are_ordered().await;
     let mut episodes = Vec::new();
     while users.go_on(episodes.len()) {
         episodes.push(Episode::play(&users, episodes.len()).await?);

@@ -222,32 +222,6 @@ impl Users {
         }
     }
 
-    /// Waits until all shards have the newest cluster version.
-    pub(super) async fn until_upgraded(&self) {
-        self.until_version(ClusterVersion::NEWEST).await;
-    }
-
-    /// Waits until all shards have cluster version 3, which separates owners and has trainings.
-    pub(super) async fn until_version_3(&self) {
-        self.until_version(ClusterVersion::V3).await;
-    }
-
-    pub(super) async fn until_version(&self, needed: ClusterVersion) {
-        let is_upgraded = async || {
-            let read = async |engine: Engine, ()| Ok(engine.cluster().version);
-            let version = self.request((), read).await.0;
-            (version >= Some(needed.0)).then_some(())
-        };
-        self.until("the upgrade", is_upgraded).await;
-    }
-
-    /// Waits for cluster version 3 if clocks jump. Version 2 orders events by the clocks of the coordinators.
-    pub(super) async fn until_events_are_ordered(&self) {
-        if self.shared.clocks_jump {
-            self.until_version_3().await;
-        }
-    }
-
     /// Registers a workflow. Returns whether the first request succeeded.
     pub(super) async fn deploy(&self, owner: Name, definition: Definition) -> bool {
         let request = DeployWorkflow {
@@ -313,7 +287,7 @@ impl Users {
         let send = async |engine: Engine, (name, request): (String, SendSignal)| {
             engine.send_signal(&name, "", request).await
         };
-        // Cluster version 2 compares the time of a signal with that of the request before or after it.
+        // Without an answer of its shard, a run compares the time of a signal with its own.
         sleep(MOMENT).await;
         let sent = self.request((name.to_owned(), request), send).await;
         sleep(MOMENT).await;

@@ -13,7 +13,6 @@ use crate::sim::runs::read_run;
 pub(super) async fn story(users: Users) -> Result<String> {
     // After a fault, requests reach the new broker in any order.
     users.until_faults_are_over().await;
-    users.until_upgraded().await;
     let terms = async || {
         let read = async |engine: Engine, ()| {
             Ok(Vec::from_iter(

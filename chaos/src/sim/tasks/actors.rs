@@ -181,7 +181,6 @@ impl Simulation {
         payload.worker = (self.has_workers && is_single).then(|| WorkerTerms {
             pool: "default".to_owned(),
             life: Duration::from_secs(40),
-            // The others behave like executors of release 0.3.
             allows_window: self.has_loops && self.random.random_ratio(7, 8),
         });
         payload.encode().unwrap_or_default()

@@ -99,11 +99,10 @@ impl World {
         else {
             return Ok(());
         };
-        let replicas = services.consensus.shards().iter();
-        let version = replicas
-            .filter_map(|it| stored_version(it).now_or_never()?.ok()?)
-            .min();
-        if self.disks.is_rewound || !self.is_repaired() || version < Some(ClusterVersion::REPAIR) {
+        let mut replicas = services.consensus.shards().iter();
+        let has_data =
+            replicas.any(|it| matches!(stored_version(it).now_or_never(), Some(Ok(Some(_)))));
+        if self.disks.is_rewound || !self.is_repaired() || !has_data {
             return Ok(());
         }
         self.stop_aiming()?;

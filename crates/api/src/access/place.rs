@@ -71,13 +71,14 @@ impl Place {
     }
 
     /// Returns the area for new files of an owner.
-    pub(crate) async fn files(
-        &self,
-        state: &ApiOptions,
-        owner: &Owner,
-    ) -> Result<BlobStore, Refusal> {
+    pub(crate) fn files(&self, owner: &Owner) -> Result<BlobStore, Refusal> {
         self.check_mounted()?;
-        let key = state.engine.area_of(owner).await?;
+        // The empty key is that of the common area.
+        let key = if owner.is_default() {
+            String::new()
+        } else {
+            owner.key()
+        };
         Ok(self.store.blobs.in_area(&Area::name(&key, &self.residency)))
     }
 

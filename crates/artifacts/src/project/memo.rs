@@ -101,6 +101,6 @@ mod tests {
         memo.get(key, || Ok(Vec::new())).unwrap();
         memo.save();
         let mut memo = Memo::open(folder.path(), "a").unwrap();
-        assert!(memo.get(key, || Err(Error::NoPieces)).is_ok());
+        assert!(memo.get(key, || unreachable!("the memo has it")).is_ok());
     }
 }

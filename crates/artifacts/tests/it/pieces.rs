@@ -18,7 +18,6 @@ use crate::common::{fixture, model_folder, noise, tree, upload, write};
 pub(crate) struct Sink<'a> {
     store: &'a BlobStore,
     sent: AtomicU64,
-    takes_pieces: bool,
     /// Acknowledges the next piece without storing it.
     loses_piece: AtomicBool,
 }
@@ -27,7 +26,6 @@ pub(crate) fn sink(store: &BlobStore) -> Sink<'_> {
     Sink {
         store,
         sent: 0.into(),
-        takes_pieces: true,
         loses_piece: false.into(),
     }
 }
@@ -46,9 +44,6 @@ impl BlobSink for Sink<'_> {
     }
 
     async fn put_piece(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
-        if !self.takes_pieces {
-            return Err(Error::NoPieces);
-        }
         if self.loses_piece.swap(false, Relaxed) || self.store.size(&digest).await?.is_some() {
             return Ok(());
         }
@@ -57,10 +52,6 @@ impl BlobSink for Sink<'_> {
 
     async fn put_list(&self, blob: &BlobRef, list: Bytes) -> Result<(), Error> {
         self.store.put_list(&blob.digest, list).await
-    }
-
-    async fn put_whole(&self, content: &PendingUpload) -> Result<(), Error> {
-        self.store.put(content).await
     }
 }
 
@@ -189,23 +180,20 @@ async fn damaged_piece_is_found_and_the_next_upload_repairs_it() {
 }
 
 #[tokio::test]
-async fn upload_survives_a_lost_piece_and_an_earlier_cluster() {
-    for takes_pieces in [true, false] {
-        let fixture = fixture();
-        fs::write(fixture.path("file"), noise(9 << 20, 1)).unwrap();
-        let sink = Sink {
-            takes_pieces,
-            loses_piece: true.into(),
-            ..sink(&fixture.store)
-        };
-        let blob = send(&sink, &fixture.path("file"), Links::Keep)
-            .await
-            .unwrap();
-        assert_eq!(fixture.blob(&blob.digest).exists(), !takes_pieces);
-        fetch(&fixture.store, &blob, &fixture.path("back"))
-            .await
-            .unwrap();
-    }
+async fn upload_survives_a_lost_piece() {
+    let fixture = fixture();
+    fs::write(fixture.path("file"), noise(9 << 20, 1)).unwrap();
+    let sink = Sink {
+        loses_piece: true.into(),
+        ..sink(&fixture.store)
+    };
+    let blob = send(&sink, &fixture.path("file"), Links::Keep)
+        .await
+        .unwrap();
+    assert!(!fixture.blob(&blob.digest).exists());
+    fetch(&fixture.store, &blob, &fixture.path("back"))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]

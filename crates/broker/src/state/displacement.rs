@@ -250,7 +250,6 @@ impl Broker {
             (Some(by), AttemptState::Failed { data, .. }) => AttemptState::Failed {
                 class: FailureClass::Infrastructure,
                 cause: Some(FailureCause::Preempted(by.clone())),
-                // Coordinators and clients of release 0.4 read these words.
                 message: format!("displaced by {by}, which has a higher priority"),
                 data,
             },

@@ -36,7 +36,6 @@ pub mod workflows;
 use self::state::Draft;
 pub use self::state::{Changes, Entry, RunFacts, State, Store, Timing};
 pub use self::vocabulary::{Answer, Decision, Error, Input, Kind, Question, Reply, Subject};
-use crate::version::ClusterVersion;
 
 /// The tables of registered workflows, with their schedules and triggers.
 ///
@@ -64,9 +63,6 @@ pub fn decide(state: &State<'_>, input: Input) -> Result<Decision, Error> {
         Input::Limit(name, change) => limits::change(d, &name, change).map(Reply::HasSlots),
         Input::Run(run, request) => notifications::decide(d, &run, request).map(|()| Reply::Done),
     }?;
-    if state.version < ClusterVersion::ORDERED_AUTOMATION {
-        outbox::deliver_first(d)?;
-    }
     Ok(draft.finish(reply))
 }
 

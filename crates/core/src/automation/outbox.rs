@@ -104,19 +104,13 @@ impl Occasion {
     }
 }
 
-/// What to commit after a delivery.
+/// Names the entry of the outbox that was delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receipt {
     workflow: String,
-    /// They are made only if none of their entries has changed since the question.
-    changes: Vec<HeldChange>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct HeldChange {
     key: String,
-    before: Option<Vec<u8>>,
-    after: Option<Vec<u8>>,
+    /// The entry at the time of the question. It is deleted only if it has not changed since.
+    sent: Vec<u8>,
 }
 
 /// Adds runs of the current version of a workflow to the outbox.
@@ -138,43 +132,18 @@ pub(super) fn send(
 
 pub(super) fn deliver(d: &mut Draft<'_>, name: &str) -> Result<(), Error> {
     let key = key::<Starts>(name);
-    match d.bytes(&key)? {
-        Some(bytes) => ask(d, decode(&bytes)?, [(key, None)]),
-        None => Ok(()),
+    if let Some(sent) = d.bytes(&key)? {
+        let starts: Starts = decode(&sent)?;
+        let workflow = starts.workflow.clone();
+        d.ask(Question::Start(
+            starts,
+            Receipt {
+                workflow,
+                key,
+                sent,
+            },
+        ));
     }
-}
-
-/// Turns a decision with an entry for the outbox into a question. Its changes are committed after the answer.
-///
-/// Before cluster version 3, the next leader may be of release 0.2, which would not read the outbox.
-pub(super) fn deliver_first(d: &mut Draft<'_>) -> Result<(), Error> {
-    let changes = &mut d.decision.changes;
-    let is_sent =
-        |key: &String, value: &mut Option<_>| key.starts_with(Starts::TABLE) && value.is_some();
-    let Some((_, Some(bytes))) = changes.extract_if(.., is_sent).next() else {
-        return Ok(());
-    };
-    let held = std::mem::take(&mut d.decision).changes;
-    ask(d, decode(&bytes)?, held)
-}
-
-fn ask(
-    d: &mut Draft<'_>,
-    starts: Starts,
-    changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
-) -> Result<(), Error> {
-    let hold = |(key, after): (String, _)| {
-        let before = d.bytes(&key)?;
-        Ok(HeldChange { key, before, after })
-    };
-    let receipt = Receipt {
-        workflow: starts.workflow.clone(),
-        changes: changes
-            .into_iter()
-            .map(hold)
-            .collect::<Result<_, Error>>()?,
-    };
-    d.ask(Question::Start(starts, receipt));
     Ok(())
 }
 
@@ -184,15 +153,11 @@ pub(super) fn delivered(
     receipt: Receipt,
     problem: Option<String>,
 ) -> Result<(), Error> {
-    for change in &receipt.changes {
-        if d.bytes(&change.key)? != change.before {
-            d.wake_subject(subject);
-            return Ok(());
-        }
+    if d.bytes(&receipt.key)? != Some(receipt.sent) {
+        d.wake_subject(subject);
+        return Ok(());
     }
-    for change in receipt.changes {
-        d.set(change.key, change.after)?;
-    }
+    d.set(receipt.key, None)?;
     // A schedule waits for its entry in the outbox.
     d.wake(Kind::Schedule, &receipt.workflow);
     report(d, &receipt.workflow, problem)

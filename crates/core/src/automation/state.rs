@@ -10,7 +10,6 @@ use super::{Decision, Error, Kind, Question, Reply, Subject};
 use crate::ids::RunId;
 use crate::run::{RunHeader, RunStatus, codec};
 use crate::units::{Duration, Timestamp};
-use crate::version::ClusterVersion;
 
 /// A type that is stored as entries: small values with a name.
 pub trait Entry: Serialize + DeserializeOwned {
@@ -57,7 +56,6 @@ pub struct State<'s> {
     /// The changes of earlier decisions that are committed together with this one.
     pub pending: &'s Changes,
     pub now: Timestamp,
-    pub version: ClusterVersion,
     /// The number of shards of the cluster.
     pub shards: u16,
     pub timing: Timing,

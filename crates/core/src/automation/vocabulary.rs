@@ -66,7 +66,7 @@ pub enum Input {
     Answer(Subject, Answer),
     Workflow(String, workflows::Request),
     Signal(String, Signal),
-    /// Asks for the number of the newest signal of this shard. Needs cluster version 3.
+    /// Asks for the number of the newest signal of this shard.
     NewestSignal,
     Limit(String, LimitChange),
     Run(RunId, notifications::Request),

@@ -14,7 +14,6 @@ mod cache;
 mod callee;
 mod command;
 mod confine;
-mod downgrade;
 mod graph;
 mod image;
 mod notify;
@@ -51,7 +50,6 @@ use crate::search::Search;
 use crate::sizing::Auto;
 use crate::trigger::Trigger;
 use crate::units::Duration;
-use crate::version::ClusterVersion;
 
 /// Version of the format. A coordinator refuses definitions with a newer format.
 pub const FORMAT: u16 = 1;
@@ -117,22 +115,6 @@ pub struct Automation {
 }
 
 impl Automation {
-    /// Returns the cluster version that a deployment needs.
-    pub fn needs(&self) -> ClusterVersion {
-        let is_new = |trigger: &Trigger| match trigger {
-            Trigger::SharedArtifact { .. } => true,
-            Trigger::Artifact(name) => crate::alias::split(name).is_some(),
-            Trigger::After { .. } | Trigger::Signal(_) => false,
-        };
-        match &self.schedule {
-            _ if self.triggers.iter().any(is_new) => {
-                ClusterVersion::OWNERS.max(ClusterVersion::ALIASES)
-            }
-            Some(schedule) => schedule.times.needs(),
-            None => ClusterVersion::AUTOMATION,
-        }
-    }
-
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -354,41 +336,6 @@ impl Step {
             self.kind.name()
         } else {
             &self.function
-        }
-    }
-
-    fn needs(&self) -> ClusterVersion {
-        let of_kind = match &self.kind {
-            _ if self.options.resumes => ClusterVersion::GIVEN_FILES,
-            _ if self.places_values() => ClusterVersion::COMMANDS,
-            _ if self
-                .search
-                .as_ref()
-                .is_some_and(|it| it.without_checkpoints || !it.names.is_empty()) =>
-            {
-                ClusterVersion::CURVE_SEARCH
-            }
-            _ if self.options.dynamic => ClusterVersion::DYNAMIC_WORKFLOWS,
-            _ if self.max_silence.is_some() => ClusterVersion::HEARTBEATS,
-            _ if self.in_image().is_some() => ClusterVersion::IMAGES,
-            StepKind::Workflow {
-                bundle: Some(_), ..
-            } => ClusterVersion::DYNAMIC_WORKFLOWS,
-            _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::FLOW_OPTIONS,
-            _ if self.priority != 0 => ClusterVersion::FLOW_OPTIONS,
-            _ if self.search.is_some() => ClusterVersion::TRAINING,
-            StepKind::Builtin(_) => ClusterVersion::FLOW_OPTIONS,
-            StepKind::Workflow { .. } if !self.outputs.is_empty() => ClusterVersion::FLOW_OPTIONS,
-            StepKind::Signal { .. } | StepKind::Approval { .. } => ClusterVersion::AUTOMATION,
-            _ => ClusterVersion::BASE,
-        };
-        let of_kind = match &self.kind {
-            StepKind::Workflow { definition, .. } => of_kind.max(definition.needs()),
-            _ => of_kind,
-        };
-        match self.limits.is_empty() {
-            true => of_kind,
-            false => of_kind.max(ClusterVersion::AUTOMATION),
         }
     }
 
@@ -673,28 +620,6 @@ impl Definition {
                 NodeKind::Step(step) => Some((NodeId(id), &**step)),
                 _ => None,
             })
-    }
-
-    /// Returns the cluster version that runs of this definition need. Earlier releases cannot read these nodes, or would
-    /// ignore a part of them.
-    #[must_use]
-    pub fn needs(&self) -> ClusterVersion {
-        let needs = |node: &Node| match &node.kind {
-            NodeKind::Step(step) => step.needs(),
-            NodeKind::Graph(_) => ClusterVersion::GRAPHS,
-            NodeKind::ForEach { zip: true, .. } => ClusterVersion::LOOP_LISTS,
-            NodeKind::Repeat { carry, .. } if !carry.is_empty() => ClusterVersion::FLOW_OPTIONS,
-            _ => ClusterVersion::BASE,
-        };
-        let residency = (!self.residency.is_anywhere()).then_some(ClusterVersion::RESIDENCY);
-        let params = self
-            .has_optional_params()
-            .then_some(ClusterVersion::OPTIONAL_PARAMS);
-        let all = self.nodes.iter().map(needs).chain(residency).chain(params);
-        let types = self
-            .has_declared_types()
-            .then_some(ClusterVersion::DECLARED_TYPES);
-        all.chain(types).max().unwrap_or(ClusterVersion::BASE)
     }
 }
 

@@ -13,13 +13,6 @@ impl Step {
         self.function == "script"
     }
 
-    /// Returns whether some words of its command need more than their values.
-    pub(super) fn places_values(&self) -> bool {
-        [SHELL_WORDS, OPTIONAL_WORDS]
-            .iter()
-            .any(|it| self.env.contains_key(*it))
-    }
-
     pub(crate) fn is_shell_word(&self, position: usize) -> bool {
         self.lists(SHELL_WORDS, position)
     }

@@ -159,18 +159,6 @@ impl Param {
     }
 }
 
-impl Definition {
-    /// Returns whether a parameter has a declared type. That needs cluster version 5.
-    pub fn has_declared_types(&self) -> bool {
-        self.params.iter().any(|it| it.declared.is_some())
-    }
-
-    /// Returns whether a parameter has the default null. That needs cluster version 4.
-    pub fn has_optional_params(&self) -> bool {
-        self.params.iter().any(|it| it.optional.is_some())
-    }
-}
-
 impl ParamType {
     /// Returns whether `value` has this type.
     pub fn holds(self, value: &Value) -> bool {

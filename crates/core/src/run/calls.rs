@@ -30,7 +30,7 @@ const SAMPLED_ITERATIONS: usize = 16;
 pub struct Page {
     /// Each [`Entry::Ended`] since the last retry has a result.
     pub entries: Vec<(Entry, Option<CallResult>)>,
-    /// For each [`Entry::Retried`] among them: the calls that a cleanup has undone. `None`: the coordinator has release 0.4.
+    /// For each [`Entry::Retried`] among them: the calls that a cleanup has undone.
     #[serde(default)]
     pub undone: Option<Vec<BTreeSet<CallId>>>,
     /// The length of the journal.

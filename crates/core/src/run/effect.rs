@@ -107,9 +107,6 @@ pub struct LaunchSpec {
     pub outputs: Vec<String>,
     /// Artifacts that the process must write.
     pub produces: Vec<ResolvedArtifact>,
-    /// The files in the key of a cached step. Only coordinators of release 0.4 set it, and expect that it reads no others.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub files: Option<Vec<String>>,
     pub resources: Resources,
     /// A condition that the agent must meet.
     pub require: Option<Expression>,

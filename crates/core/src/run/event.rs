@@ -400,54 +400,37 @@ impl RunEvent {
 
     /// Returns the cluster version that this event needs.
     ///
-    /// An event that was added after release 0.1 has its own arm. So does an event with a newer
-    /// field, if the field does not have its default value: put an arm with a guard before the
-    /// others.
+    /// A new event gets its own arm. So does an event with a new field, if the field does not have its default value: put
+    /// an arm with a guard before the others.
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            _ if self.failure().is_some_and(|it| it.cause.is_some()) => {
-                ClusterVersion::FAILURE_CAUSES
-            }
-            Self::AttemptSuspended { .. } => ClusterVersion::DYNAMIC_WORKFLOWS,
-            Self::Dynamic { change, .. } => change.needs(),
-            Self::Observed { .. } | Self::ResultsOutdated { .. } => ClusterVersion::OBSERVED_READS,
-            Self::CancelForced { .. } => ClusterVersion::FORCED_CANCEL,
-            Self::AttemptReturned { .. } => ClusterVersion::WORKER_WINDOWS,
-            Self::TrainingTakenOver { .. }
-            | Self::ResultSearched {
-                reuse: Reuse::Checkpoint { .. } | Reuse::Called(_),
-                ..
-            } => ClusterVersion::FROM_RUN,
-            Self::TrialAdvanced { .. } => ClusterVersion::CURVE_SEARCH,
-            Self::GraphMoved { .. } => ClusterVersion::GRAPHS,
-            Self::CheckpointSaved { .. }
+            Self::AttemptSuspended { .. }
+            | Self::Dynamic { .. }
+            | Self::Observed { .. }
+            | Self::ResultsOutdated { .. }
+            | Self::CancelForced { .. }
+            | Self::AttemptReturned { .. }
+            | Self::TrainingTakenOver { .. }
+            | Self::ResultSearched { .. }
+            | Self::TrialAdvanced { .. }
+            | Self::GraphMoved { .. }
+            | Self::CheckpointSaved { .. }
             | Self::TrialScored { .. }
             | Self::RungReached { .. }
             | Self::TrialPaused { .. }
-            | Self::TrainingReset { .. } => ClusterVersion::TRAINING,
-            Self::AttemptMeasured { usage, .. } if usage.start_ms.is_some() => {
-                ClusterVersion::START_TIMES
-            }
-            Self::AttemptMeasured { usage, .. } if usage.gpu.is_some() => ClusterVersion::GPU_USAGE,
-            Self::Retried { only: Some(_), .. }
+            | Self::TrainingReset { .. }
+            | Self::AttemptMeasured { .. }
+            | Self::Retried { .. }
             | Self::Paused { .. }
             | Self::Resumed { .. }
             | Self::StepHeld { .. }
-            | Self::SkipRequested { .. } => ClusterVersion::RUN_CONTROL,
-            Self::FilesLeft { .. } => ClusterVersion::LEFT_FILES,
-            Self::FilesGiven { .. }
-            | Self::ResultSearched {
-                reuse: Reuse::Files(_),
-                ..
-            } => ClusterVersion::GIVEN_FILES,
-            Self::ReportWritten { .. } => ClusterVersion::REPORTS,
-            Self::ResultSearched { .. } => ClusterVersion::STORED_RESULTS,
-            Self::KillRequested {
-                reason: KillReason::Withdrawn,
-                ..
-            } => ClusterVersion::RUN_CONTROL,
-            Self::RunStarted { .. }
+            | Self::SkipRequested { .. }
+            | Self::FilesLeft { .. }
+            | Self::FilesGiven { .. }
+            | Self::ReportWritten { .. }
+            | Self::KillRequested { .. }
+            | Self::RunStarted { .. }
             | Self::Entered { .. }
             | Self::ItemsListed { .. }
             | Self::ItemsStored { .. }
@@ -463,31 +446,15 @@ impl RunEvent {
             | Self::AttemptLaunching { .. }
             | Self::AttemptRunning { .. }
             | Self::AttemptUnreachable { .. }
-            | Self::AttemptMeasured { .. }
             | Self::AttemptFailed { .. }
             | Self::TimerMoved { .. }
-            | Self::KillRequested { .. }
             | Self::StepEnded { .. }
             | Self::LateUpdate { .. }
             | Self::TodoSet { .. }
             | Self::TodoDone { .. }
             | Self::CancelRequested { .. }
             | Self::FlowEnded { .. }
-            | Self::Retried { .. }
-            | Self::RunEnded { .. } => ClusterVersion::BASE,
-        }
-    }
-
-    /// Gives a failure the form that all replicas read. `None`: the cluster version is unknown.
-    pub fn fit_to(&mut self, version: Option<ClusterVersion>) {
-        if version < Some(self.needs())
-            && let Self::AttemptFailed { failure, .. }
-            | Self::StepEnded {
-                failure: Some(failure),
-                ..
-            } = self
-        {
-            failure.write_as_0_4();
+            | Self::RunEnded { .. } => ClusterVersion::FLOOR,
         }
     }
 

@@ -17,7 +17,6 @@ use crate::ids::{Attempt, Instance, IterPath, NodeId};
 use crate::search::{Logged, Score};
 use crate::sizing::Usage;
 use crate::units::Timestamp;
-use crate::version::ClusterVersion;
 
 /// Something that happened to a run. [`decide`](super::decide()) turns it into events.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -197,7 +196,7 @@ pub enum Input {
     },
 }
 
-/// The [verdicts](super::outdated) on the results before a retry. Needs cluster version 5.
+/// The [verdicts](super::outdated) on the results before a retry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Judged {
     /// The steps that run again with all later ones, although they have succeeded. With the reasons.
@@ -217,26 +216,6 @@ impl Input {
             after,
             reuse: Vec::new(),
             judged: Box::default(),
-        }
-    }
-
-    /// Returns the cluster version that the events of this input need.
-    #[must_use]
-    pub fn needs(&self) -> ClusterVersion {
-        match self {
-            Self::Retry { reuse, .. } if !reuse.is_empty() => ClusterVersion::OUTSIDE_READS,
-            Self::TakenOver { .. } => ClusterVersion::FROM_RUN,
-            Self::Returned { .. } => ClusterVersion::WORKER_WINDOWS,
-            Self::ForceCancel { .. } => ClusterVersion::FORCED_CANCEL,
-            Self::Dynamic { .. } => ClusterVersion::DYNAMIC_WORKFLOWS,
-            Self::Saved { .. } => ClusterVersion::TRAINING,
-            Self::RetryIterations { .. }
-            | Self::Pause { .. }
-            | Self::Resume { .. }
-            | Self::Skip { .. } => ClusterVersion::RUN_CONTROL,
-            Self::FilesLeft { .. } => ClusterVersion::LEFT_FILES,
-            Self::ReportWritten { .. } => ClusterVersion::REPORTS,
-            _ => ClusterVersion::BASE,
         }
     }
 }

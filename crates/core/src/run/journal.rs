@@ -11,7 +11,6 @@ use serde_json::Value;
 use crate::definition::Callee;
 use crate::ids::{Attempt, NodeId};
 use crate::units::Timestamp;
-use crate::version::ClusterVersion;
 
 /// Identifies a call in its run: the numbers of its callee and of its iteration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -179,18 +178,6 @@ impl Request {
             single => std::slice::from_ref(single),
         }
     }
-
-    pub fn needs(&self) -> ClusterVersion {
-        match self {
-            Self::Define { .. }
-            | Self::Start { .. }
-            | Self::Suspend { timer: None, .. }
-            | Self::Raise(_) => ClusterVersion::DYNAMIC_WORKFLOWS,
-            Self::Suspend { .. } | Self::Turn { .. } | Self::Warn(_) | Self::Group(_) => {
-                ClusterVersion::AWAITING
-            }
-        }
-    }
 }
 
 /// A committed change of a dynamic workflow.
@@ -207,20 +194,6 @@ pub enum Change {
         cause: Cause,
     },
     Warned(String),
-}
-
-impl Change {
-    pub(super) fn needs(&self) -> ClusterVersion {
-        match self {
-            Self::Appended(Entry::Retried { reuse, .. }) if !reuse.is_empty() => {
-                ClusterVersion::OUTSIDE_READS
-            }
-            Self::Appended(Entry::Turn(_) | Entry::Ended { at: Some(_), .. })
-            | Self::Suspension(Suspension { timer: Some(_), .. })
-            | Self::Warned(_) => ClusterVersion::AWAITING,
-            _ => ClusterVersion::DYNAMIC_WORKFLOWS,
-        }
-    }
 }
 
 impl Turn {

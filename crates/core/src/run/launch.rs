@@ -101,7 +101,6 @@ pub fn launch_spec(
         items: resolver.scope.items()?.into_iter().collect(),
         outputs: step.outputs.clone(),
         produces,
-        files: None,
         resources: allocation.resources,
         require: step.require.clone(),
         prefer: step.prefer.clone(),

@@ -1,4 +1,4 @@
-//! The stored facts with which a run [takes over](super::takeover) the work of an earlier one. They need cluster version 4.
+//! The stored facts with which a run [takes over](super::takeover) the work of an earlier one.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub struct Origin {
     /// For a called workflow: what has changed in its caller before the call. That is an input of all its steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed: Option<String>,
-    /// The steps that run again in any case, and those whose work is taken in any case. Both need cluster version 5.
+    /// The steps that run again in any case, and those whose work is taken in any case.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repeat: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -41,7 +41,7 @@ pub struct StepCode {
     /// The parameters that the step reads by itself. `None`: all.
     #[serde(default)]
     pub parameters: Option<Vec<String>>,
-    /// With `from`: the files for which only the digests in `code` count. `None`: all Python files. Needs cluster version 5.
+    /// With `from`: the files for which only the digests in `code` count. `None`: all Python files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub modules: Option<Vec<String>>,
 }

@@ -86,10 +86,10 @@ impl Extent {
     }
 }
 
-/// The record of an attempt. It has names and stamps, and no value of a variable. Storing it needs cluster version 5.
+/// The record of an attempt. It has names and stamps, and no value of a variable.
 /// Any name can be [hidden](super::name_key).
 ///
-/// Only `mesond dev` gives steps a `shell` with `variables`. On a cluster, the fields after these need cluster version 6.
+/// Only `mesond dev` gives steps a `shell` with `variables`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Reads {

@@ -112,22 +112,22 @@ pub struct RunHeader {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub breakpoints: Vec<NodeId>,
     /// Whether the ids of child runs depend on `created_at`. Then a run does not find the children of
-    /// a deleted run with the same id. Needs cluster version 3.
+    /// a deleted run with the same id.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dates_children: bool,
-    /// The newest signal before this run, by shard. For other shards, `created_at` counts. Needs cluster version 3.
+    /// The newest signal before this run, by shard. For other shards, `created_at` counts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub signals_before: BTreeMap<u16, u64>,
-    /// The run whose work this one takes over. Needs cluster version 4.
+    /// The run whose work this one takes over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<Box<Origin>>,
-    /// Lets a later run find the steps whose code is unchanged. Needs cluster version 4.
+    /// Lets a later run find the steps whose code is unchanged.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub code: RunCode,
-    /// If set, the run fails instead of starting. Needs cluster version 6.
+    /// If set, the run fails instead of starting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Box<Refusal>>,
-    /// Those of its command; see [`Self::flags`]. Needs cluster version 6.
+    /// Those of its command; see [`Self::flags`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub flags: BTreeMap<String, String>,
 }
@@ -141,14 +141,6 @@ pub struct Refusal {
 }
 
 impl RunHeader {
-    /// Returns whether it has a field of [`OBSERVED_READS`](crate::version::ClusterVersion::OBSERVED_READS).
-    #[must_use]
-    pub fn needs_observed_reads(&self) -> bool {
-        let overrules = |it: &Origin| !it.repeat.is_empty() || !it.reuse.is_empty();
-        self.from.as_deref().is_some_and(overrules)
-            || self.code.values().any(|it| it.modules.is_some())
-    }
-
     /// Creates the settings for a new run. `digest` is the digest of the definition.
     pub fn new(
         id: RunId,
@@ -220,18 +212,6 @@ impl RunHeader {
         let at_once = self.max_runs.is_none().then_some(self.created_at);
         status.started_at.or(at_once)
     }
-
-    /// Returns whether the header has fields that cluster version 1 does not know.
-    pub fn has_metadata(&self) -> bool {
-        self.retention.is_some()
-            || self.version.is_some()
-            || !self.tags.is_empty()
-            || self.scheduled_at.is_some()
-            || self.due_at.is_some()
-            || self.started_by.is_some()
-            || self.max_runs.is_some()
-            || !self.breakpoints.is_empty()
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -282,7 +262,7 @@ pub struct RunStatus {
     /// Why the run failed or was cancelled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// Whether the cancellation also stops cleanup steps. Needs cluster version 4.
+    /// Whether the cancellation also stops cleanup steps.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forced: bool,
     /// Set while the run starts no steps.
@@ -538,7 +518,7 @@ pub struct StepRecord {
     /// The files of the newest attempt, if it has not succeeded. Users can fetch them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left: Option<Box<crate::expression::ArtifactRef>>,
-    /// The files with which its attempts start, unless it has a checkpoint. Needs cluster version 6.
+    /// The files with which its attempts start, unless it has a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given: Option<Box<crate::expression::ArtifactRef>>,
 }

@@ -25,11 +25,6 @@ pub trait Records {
     fn output_cache(&self) -> Option<&OutputCache> {
         None
     }
-
-    /// Returns whether nested loops may share stored lists. Release 0.1 cannot read shared lists.
-    fn shares_lists(&self) -> bool {
-        true
-    }
 }
 
 /// Write access to the records of one run.
@@ -44,17 +39,11 @@ pub trait RecordsMut: Records {
 pub struct MemoryRecords {
     records: BTreeMap<RecordKey, Record>,
     output_cache: OutputCache,
-    copies_lists: bool,
 }
 
 impl MemoryRecords {
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// Stores a copy of its lists for each instance of a loop, as release 0.1 does.
-    pub fn copy_lists(&mut self) {
-        self.copies_lists = true;
     }
 
     /// Returns all records in order.
@@ -76,7 +65,6 @@ impl FromIterator<(RecordKey, Record)> for MemoryRecords {
         Self {
             records: records.into_iter().collect(),
             output_cache: OutputCache::default(),
-            copies_lists: false,
         }
     }
 }
@@ -110,10 +98,6 @@ impl Records for MemoryRecords {
 
     fn output_cache(&self) -> Option<&OutputCache> {
         Some(&self.output_cache)
-    }
-
-    fn shares_lists(&self) -> bool {
-        !self.copies_lists
     }
 }
 
@@ -191,10 +175,6 @@ impl Records for RecordOverlay<'_> {
 
     fn output_cache(&self) -> Option<&OutputCache> {
         self.base.output_cache()
-    }
-
-    fn shares_lists(&self) -> bool {
-        self.base.shares_lists()
     }
 }
 

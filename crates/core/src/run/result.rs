@@ -30,16 +30,16 @@ pub enum Reuse {
     From(String),
     /// Why there is no such result.
     Not(String),
-    /// The step starts at a checkpoint of an earlier run. Needs cluster version 4.
+    /// The step starts at a checkpoint of an earlier run.
     Checkpoint { run: String, number: u32 },
-    /// The run of a called workflow continues an earlier one. Needs cluster version 4.
+    /// The run of a called workflow continues an earlier one.
     Called(Origin),
-    /// The step starts with the files that it has kept in this run. Needs cluster version 6.
+    /// The step starts with the files that it has kept in this run.
     Files(String),
 }
 
 impl ResultKey {
-    /// A coordinator of release 0.4 stores no result with this output, and removes it before the run sees it.
+    /// A result with this output is not stored for reuse. The coordinator removes the output before the run sees it.
     pub const INCOMPLETE: &'static str = "$incomplete-key";
 
     /// Returns a digest of the whole key.

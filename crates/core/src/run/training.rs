@@ -42,7 +42,7 @@ impl SavedFolder {
     }
 }
 
-/// A part of a [`StepRecord`](super::record::StepRecord). Needs cluster version 3.
+/// A part of a [`StepRecord`](super::record::StepRecord).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Training {
     /// The number of committed checkpoints, of all attempts.

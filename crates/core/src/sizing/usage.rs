@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::resources::MilliCpus;
-use crate::version::ClusterVersion;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, ToSchema)]
 pub struct Usage {
@@ -57,16 +56,6 @@ impl Usage {
                     peak_bytes: a.peak_bytes.max(b.peak_bytes),
                 }),
         }
-    }
-
-    /// Removes the measurements that coordinators with this cluster version would not store.
-    pub fn limit_to(&mut self, version: Option<ClusterVersion>) {
-        self.gpu = self
-            .gpu
-            .filter(|_| version >= Some(ClusterVersion::GPU_USAGE));
-        self.start_ms = self
-            .start_ms
-            .filter(|_| version >= Some(ClusterVersion::START_TIMES));
     }
 
     /// Returns the average number of busy cores. It is zero if the attempt took no time.

@@ -4,7 +4,6 @@ use meson_core::definition::{Cache, Command, Definition, Param, ParamType, StepK
 use meson_core::expression::{Expression, Template};
 use meson_core::run::{Input, LaunchSpec, Outcome, RunState, result_key, select};
 use meson_core::validate::validate;
-use meson_core::version::ClusterVersion;
 use serde_json::{Value, json};
 
 use crate::flow::{Flow, all, computed, each, numbers, repeat, seq, step};
@@ -121,7 +120,6 @@ fn iteration_does_not_depend_on_the_divided_parameter() {
     let first_batch = |rows: Value| {
         let work = step("work").with(|step| step.cache = Some(Cache::default()));
         let definition = dividing(rows.clone(), all([work, step("plain")]));
-        assert_eq!(definition.needs(), ClusterVersion::V3);
         let mut world = World::begin(definition);
         assert_eq!(spec(&world, "divide").inputs["items"], rows);
         world.succeed_with("divide", json!({"$lists": [[[1]]]}));

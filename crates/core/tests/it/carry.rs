@@ -3,7 +3,6 @@
 use meson_core::definition::{Carried, Definition, NodeKind};
 use meson_core::expression::Expression;
 use meson_core::validate::validate;
-use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::flow::{repeat, seq, step};
@@ -32,7 +31,6 @@ fn state(world: &World, place: &str) -> String {
 #[test]
 fn round_gets_the_value_of_the_one_before_also_after_a_retry() {
     let definition = carrying("advance.out");
-    assert_eq!(definition.needs(), ClusterVersion::V3);
     let mut world = World::begin(definition);
     world.succeed_with("start", json!(10));
     assert_eq!(state(&world, "advance:0"), "10");

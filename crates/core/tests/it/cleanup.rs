@@ -3,7 +3,6 @@
 use meson_core::ids::Attempt;
 use meson_core::run::{Effect, FailureClass, Input, Outcome, RunState};
 use meson_core::validate::validate;
-use meson_core::version::ClusterVersion;
 
 use crate::flow::{Flow, all, any, each, numbers, seq, step};
 use crate::input;
@@ -32,7 +31,6 @@ fn cancel(world: &mut World) {
 
 #[test]
 fn failure_of_a_cleanup_step_does_not_fail_the_run() {
-    assert_eq!(rented().define().needs(), ClusterVersion::V3);
     let mut world = training();
     world.succeed("train");
     world.fail("down", FailureClass::Step);

@@ -1,13 +1,7 @@
-//! The flow for an order of items, and graphs on a cluster below version 3.
+//! The flow for an order of items.
 
-use meson_core::definition::{Definition, NodeKind};
-use meson_core::ids::NodeId;
 use meson_core::order::{Cycle, Order, Tree};
-use meson_core::validate::validate;
-use meson_core::version::ClusterVersion;
 use proptest::prelude::*;
-
-use crate::flow::{Flow, all, each, graph, numbers, seq, step};
 
 /// An item, and one that waits for it.
 type Edge = (usize, usize);
@@ -54,22 +48,6 @@ fn cycle_has_only_its_own_items() {
     assert_eq!(order.unwrap_err(), Cycle(vec![1, 2, 3]));
 }
 
-#[test]
-fn old_cluster_gets_the_flow_of_release_0_2() {
-    let lanes = graph([
-        (step("read"), &[]),
-        (step("ask"), &[]),
-        (step("plot"), &[0]),
-        (each("n", numbers(2), step("fit")), &[0, 1]),
-        (step("mail"), &[2]),
-    ]);
-    let fit = each("n", numbers(2), step("fit"));
-    let rest = all([seq([step("plot"), step("mail")]), fit]);
-    let expected = seq([all([step("read"), step("ask")]), rest]);
-    assert_eq!(lanes.clone().define().needs(), ClusterVersion::V3);
-    assert_eq!(lanes.define().without_graphs(), expected.define());
-}
-
 /// Adds the pairs of items that a tree puts in order. Returns its items.
 fn pairs(tree: &Tree, order: &Order, found: &mut Vec<(usize, usize)>) -> Vec<usize> {
     let mut items = Vec::new();
@@ -93,31 +71,6 @@ fn pairs(tree: &Tree, order: &Order, found: &mut Vec<(usize, usize)>) -> Vec<usi
     items
 }
 
-/// Returns a graph in which each step reads the outputs of those that it waits for.
-fn reading(after: Vec<Vec<usize>>) -> Definition {
-    let child = |(item, after): (usize, Vec<usize>)| {
-        let reads: Vec<String> = after
-            .iter()
-            .map(|it| format!("${{{{ s{it}.out }}}}"))
-            .collect();
-        let text = format!("echo {}", reads.join(" "));
-        (step(&format!("s{item}")).shell(&text), after)
-    };
-    Flow::Graph(after.into_iter().enumerate().map(child).collect()).define()
-}
-
-#[test]
-fn long_lanes_are_not_too_deep_for_an_old_cluster() {
-    let waits = |item: usize| match item {
-        0 | 1 => Vec::new(),
-        _ if item.is_multiple_of(2) => vec![item - 2],
-        _ => vec![item - 3, item - 2],
-    };
-    let old = reading((0..400).map(waits).collect()).without_graphs();
-    assert_eq!(validate(&old), Ok(()));
-    assert!(matches!(old.node(NodeId(0)).kind, NodeKind::Sequence(_)));
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -137,12 +90,4 @@ proptest! {
         prop_assert_eq!(after(10, &found), after(10, &expected), "{}", text(&order.tree()));
     }
 
-    /// A definition is only valid if each step runs after the steps that it reads.
-    #[test]
-    fn old_cluster_keeps_every_wait(edges in prop::collection::vec((0_usize..12, 0_usize..12), 0..40)) {
-        let edges: Vec<_> = edges.into_iter().filter(|(a, b)| a < b).collect();
-        let old = reading(after(12, &edges)).without_graphs();
-        prop_assert_eq!(validate(&old), Ok(()));
-        prop_assert_eq!((old.needs(), old.steps().count()), (ClusterVersion::V1, 12));
-    }
 }

@@ -4,7 +4,6 @@ use meson_core::run::selection::IterationSet;
 use meson_core::run::{
     FailureClass, Input, Outcome, Rejected, RunState, SelectError, Selection, select,
 };
-use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::flow::{all, each, numbers, seq, step};
@@ -26,12 +25,11 @@ fn choose(
 fn retry(world: &mut World, from: Option<&str>, condition: &str) -> Vec<String> {
     let from = from.map(|step| world.node(step));
     let selection = select(&world.plan, &world.records, from, condition).unwrap();
-    let events = world.feed(Input::RetryIterations {
+    world.feed(Input::RetryIterations {
         selection,
         from,
         after: None,
     });
-    assert_eq!(events[0].needs(), ClusterVersion::V2);
     world.live_names()
 }
 

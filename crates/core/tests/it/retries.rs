@@ -9,7 +9,6 @@ use meson_core::run::{
     StepState, apply,
 };
 use meson_core::units::Duration;
-use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::flow::{seq, step};
@@ -373,7 +372,7 @@ fn report_belongs_to_the_newest_attempt() {
 }
 
 #[test]
-fn cause_decides_whether_a_failure_counts_in_each_version() {
+fn cause_decides_whether_a_failure_counts() {
     use FailureCause::{Exit, NotStarted, Other};
     use FailureClass::{Infrastructure, Step};
     for (class, cause, message, count) in [
@@ -386,26 +385,19 @@ fn cause_decides_whether_a_failure_counts_in_each_version() {
         (Infrastructure, None, "any words", 1),
         (Step, None, "displaced by w-2.b.1,", 1),
     ] {
-        for version in [ClusterVersion::V4, ClusterVersion::V5] {
-            let mut world = World::begin(step("a").retries(1).define());
-            let before = world.records.clone();
-            let mut failure = Failure::new(class, message);
-            failure.cause.clone_from(&cause);
-            let events = world.end("a", Outcome::Failed(failure));
-            world.records = before;
-            for mut event in events {
-                event.fit_to(Some(version));
-                assert!(event.needs() <= version);
-                let bytes = event.encode().unwrap();
-                let has_cause = bytes.windows(5).any(|it| it == b"cause");
-                assert_eq!(has_cause, event.needs() == ClusterVersion::V5);
-                apply(&mut world.records, &RunEvent::decode(&bytes).unwrap());
-            }
-            let record = world.step_record(&at(0, &[])).unwrap();
-            assert_eq!(record.failures[class as usize], count, "{message}");
-            let kept = cause.clone().filter(|_| version == ClusterVersion::V5);
-            assert_eq!(record.failure.unwrap().cause, kept);
+        let mut world = World::begin(step("a").retries(1).define());
+        let before = world.records.clone();
+        let mut failure = Failure::new(class, message);
+        failure.cause.clone_from(&cause);
+        let events = world.end("a", Outcome::Failed(failure));
+        world.records = before;
+        for event in events {
+            let bytes = event.encode().unwrap();
+            apply(&mut world.records, &RunEvent::decode(&bytes).unwrap());
         }
+        let record = world.step_record(&at(0, &[])).unwrap();
+        assert_eq!(record.failures[class as usize], count, "{message}");
+        assert_eq!(record.failure.unwrap().cause, cause);
     }
 }
 

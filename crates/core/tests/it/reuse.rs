@@ -230,7 +230,6 @@ fn id_of_an_artifact_is_derived_from_the_key() {
         world.feed(input::looked_up(at(0, &[]), None));
         let attempt = meson_core::ids::Attempt(1);
         let spec = world.launch_spec(&at(0, &[]), attempt).unwrap();
-        assert_eq!(spec.files, None, "an executor of 0.4 would hide the others");
         spec.produces[0].id.clone()
     };
     assert_eq!(id_of("00"), id_of("00"));

@@ -7,7 +7,6 @@ use jiff::tz::{AmbiguousOffset, TimeZone};
 use meson_core::automation::schedules::{Due, Omission, Progress};
 use meson_core::schedule::{Overlap, Schedule, Times, Timetable};
 use meson_core::units::{Duration, Timestamp};
-use meson_core::version::ClusterVersion;
 use proptest::prelude::*;
 
 const MINUTE: u64 = 60_000;
@@ -134,8 +133,8 @@ fn zones_have_the_rules_of_2026() {
 
 #[test]
 fn every_zone_of_release_0_2_is_known() {
-    for zone in chrono_tz::TZ_VARIANTS {
-        Timetable::new(&cron("0 6 * * *", zone.name())).unwrap();
+    for zone in include_str!("zones.txt").split_whitespace() {
+        Timetable::new(&cron("0 6 * * *", zone)).unwrap();
     }
     assert!(Timetable::new(&cron("0 6 * * *", "europe/berlin")).is_err());
 }
@@ -146,8 +145,6 @@ fn step_from_a_number_continues_to_the_end_of_the_field() {
     let day = |line| first_times(&cron(line, "Europe/Berlin"), "2026-10-24T22:00:00Z", 30);
     assert_eq!(day("0/15 * * * *"), day("*/15 * * * *"));
     assert_eq!(day("5/20 1/1 * * *"), day("5-59/20 1-23/1 * * *"));
-    assert_eq!(cron("0/15 * * * *", "UTC").needs(), ClusterVersion::V3);
-    assert_eq!(cron("*/15 * * * *", "UTC").needs(), ClusterVersion::V2);
 }
 
 #[test]

@@ -241,15 +241,3 @@ fn usage_is_stored_per_attempt_and_per_step() {
     assert_eq!(*samples, expected);
     assert_eq!(record.attempt, Attempt(1));
 }
-
-#[test]
-fn start_time_is_stored_only_with_cluster_version_5() {
-    for (version, is_stored) in [(None, false), (Some(4), false), (Some(5), true)] {
-        let mut usage = Usage {
-            start_ms: Some(7),
-            ..Usage::default()
-        };
-        usage.limit_to(version.map(meson_core::version::ClusterVersion));
-        assert_eq!(json!(usage).get("start_ms").is_some(), is_stored);
-    }
-}

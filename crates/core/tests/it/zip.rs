@@ -5,7 +5,6 @@ use meson_core::ids::Attempt;
 use meson_core::run::RunState;
 use meson_core::run::view::{self, MatrixQuery, Search};
 use meson_core::validate::validate;
-use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::flow::{Flow, computed, numbers, seq, step};
@@ -29,7 +28,6 @@ fn pairs(x: Items, y: Items) -> Definition {
 #[test]
 fn zip_pairs_values_by_position() {
     let definition = pairs(computed("lists.out"), computed("params.items"));
-    assert_eq!(definition.needs(), ClusterVersion::V2);
     let mut world = World::begin(definition);
     world.succeed_with("lists", json!([1, 2, 3]));
     assert_eq!(world.live_names(), ["a:0", "a:1", "a:2"]);
@@ -89,5 +87,4 @@ fn definitions_without_zip_do_not_store_it() {
         *zip = false;
     }
     assert!(!serde_json::to_string(&definition).unwrap().contains("zip"));
-    assert_eq!(definition.needs(), ClusterVersion::V1);
 }

@@ -2,7 +2,6 @@
 
 use meson_core::definition::{Definition, NodeKind};
 use meson_core::validate::validate;
-use meson_core::version::ClusterVersion;
 
 use crate::support::{assert_error, definition, error_at};
 
@@ -24,13 +23,11 @@ fn with(flow: &str) -> Definition {
 fn list_in_the_file_needs_no_step() {
     let divided = with("for_each(batches(range(5), 2), score)");
     assert_eq!(divided, with("for_each([[0, 1], [2, 3], [4]], score)"));
-    assert_eq!(divided.needs(), ClusterVersion::V1);
 }
 
 #[test]
 fn both_steps_run_in_the_place_of_the_loop() {
     let found = with("concat(for_each(batches(export.rows, export.size), score).rows)");
-    assert_eq!(found.needs(), ClusterVersion::V3);
     let pools = found.steps().map(|(_, it)| (&*it.name, &*it.pool));
     let expected = [
         ("export", ""),

@@ -1,7 +1,6 @@
 //! The forms of `for_each`, and names that are also words of the expression language.
 
 use meson_core::definition::{Definition, Items, NodeKind};
-use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::support::{assert_error, definition, error_at};
@@ -57,7 +56,6 @@ fn zip_pairs_the_values_of_lists() {
         over[1],
         ("depth".to_owned(), Items::Literal(vec![json!(0), json!(1)]))
     );
-    assert_eq!(zipped.needs(), ClusterVersion::V2);
     let drawn = meson_dsl::draw(&zipped, &meson_dsl::DrawOptions::default());
     let loops = "for each region in [\"eu\", \"us\"] with depth in [0, 1]";
     assert!(drawn.contains(loops), "{drawn}");

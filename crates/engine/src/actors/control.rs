@@ -11,7 +11,6 @@ use super::node::RETRY;
 use super::{ActorLeader, ActorNode, stuck};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine;
 use crate::routing::{ShardCall, moved, shard_call};
 use crate::runs::summary::ReadSummary;
 
@@ -30,10 +29,6 @@ pub(crate) async fn force_cancel(
     let input = Input::ForceCancel {
         reason: reason.to_owned(),
     };
-    // A leader of an earlier release could not read the call.
-    if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
-        machine::require(&shard, input.needs()).await?;
-    }
     end(node, run, input).await
 }
 
@@ -75,8 +70,6 @@ impl ShardCall<ActorLeader> for ChangeRun {
 
     async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let Self { run, input } = self;
-        // The run's actor could not commit the events.
-        machine::require(&leader.shard, input.needs()).await?;
         if let Input::Retry { after, .. } = &input {
             leader.admit_retry(&run, *after).await?;
         }

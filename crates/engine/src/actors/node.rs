@@ -120,7 +120,7 @@ impl ActorNode {
         &self.inner.refusals
     }
 
-    /// Wakes the retention before its next round: a run was deleted, or the cluster version was raised.
+    /// Wakes the retention before its next round, because a run was deleted.
     pub(crate) fn retention_work(&self) -> &Notify {
         &self.inner.retention
     }

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use meson_core::ids::RunId;
 use meson_core::run::RunHeader;
-use meson_core::version::ClusterVersion;
 use meson_protocol::shell;
 
 use super::messages::{ActorMissing, RunCreated};
@@ -11,7 +10,7 @@ use super::{ActorLeader, ActorNode};
 use crate::admission::{NewRun, Submission};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Command, Response, version_of};
+use crate::machine::{Command, Response};
 use crate::routing::{ShardCall, shard_call};
 
 /// Attempts to create a run with a generated id. Two collisions of 60 random bits do not happen.
@@ -20,20 +19,6 @@ const ID_ATTEMPTS: usize = 3;
 /// Creates a run and returns its id. When this returns, the run is durable. A repeated submission
 /// with the same id has no effect and returns the same result.
 pub(crate) async fn submit(node: &ActorNode, submission: Submission) -> Result<RunId, EngineError> {
-    let with_graphs = submission.definition.has_graphs();
-    let again = with_graphs.then(|| submission.clone());
-    match (Box::pin(create(node, submission)).await, again) {
-        // The first submission may have come before cluster version 3.
-        (Err(error), Some(mut again)) if error.code() == "run_exists" && again.id.is_some() => {
-            again.definition = again.definition.without_graphs();
-            let repeated = Box::pin(create(node, again)).await;
-            repeated.map_err(|other| if other.is_transient() { other } else { error })
-        }
-        (result, _) => result,
-    }
-}
-
-async fn create(node: &ActorNode, submission: Submission) -> Result<RunId, EngineError> {
     let (is_generated, generation) = (submission.id.is_none(), submission.generation);
     let (is_replacement, variables_of) =
         (submission.is_replacement, submission.variables_of.clone());
@@ -92,33 +77,16 @@ shard_call! {
 impl ShardCall<ActorLeader> for CreateRun {
     const ACTION: &'static str = "create the run";
 
-    async fn serve(mut self, leader: ActorLeader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let (run, created_at) = (self.header.id.clone(), self.header.created_at);
         let _load = leader
             .admit_run(Self::ACTION, &self.header, self.is_replacement)
             .await?;
-        let version = version_of(&leader.shard).await?;
-        // The user has not asked for these fields, so they must not prevent the run.
-        if version < ClusterVersion::COMMANDS {
-            self.header.flags.clear();
-        }
-        if version < ClusterVersion::FROM_RUN {
-            self.header.code.clear();
-        }
-        if version < ClusterVersion::ORDERED_AUTOMATION {
-            self.header.dates_children = false;
-            self.header.signals_before.clear();
-        }
-        if version < ClusterVersion::RUN_METADATA {
-            self.header.started_by = None;
-        }
         let command = Command::CreateRun {
             header: self.header,
             definition: self.definition,
-            indexed: version >= ClusterVersion::RUN_METADATA,
-            generation: self
-                .generation
-                .filter(|_| version >= ClusterVersion::RESHAPING),
+            indexed: true,
+            generation: self.generation,
         };
         let created = leader.propose(&command).await;
         if created.is_err()

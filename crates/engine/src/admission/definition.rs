@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meson_core::definition::{Definition, NodeKind, StepKind};
 use meson_core::run::Plan;
-use meson_core::version::ClusterVersion;
 
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
@@ -34,48 +33,18 @@ pub(crate) fn refuse_bundles(nodes: &[meson_core::definition::Node]) -> Result<(
     Ok(())
 }
 
-/// Checks a definition, and returns it as [`validate`] does. Below cluster version 3, it replaces its graphs.
-pub(crate) async fn accept(
+/// Checks a definition, and returns it as [`validate`] does.
+pub(crate) fn accept(
     node: &Cluster,
-    mut definition: Definition,
+    definition: Definition,
 ) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
     refuse_bundles(&definition.nodes)?;
-    if definition.has_optional_params() {
-        match node.require(ClusterVersion::OPTIONAL_PARAMS).await {
-            // These parameters are then required, as in release 0.3.
-            Err(EngineError::ClusterVersion { .. }) => {
-                for param in &mut definition.params {
-                    param.optional = None;
-                }
-            }
-            other => other?,
-        }
-    }
-    if definition.has_declared_types() {
-        match node.require(ClusterVersion::DECLARED_TYPES).await {
-            Err(EngineError::ClusterVersion { .. }) => {
-                for param in &mut definition.params {
-                    param.declared = None;
-                }
-            }
-            other => other?,
-        }
-    }
     let (bytes, digest, plan) = validate(node, definition)?;
     let definition = plan.definition();
     let problems = node.misplaced_steps(definition);
     if !problems.is_empty() {
         let workflow = definition.name.clone();
         return Err(EngineError::Rejected { workflow, problems });
-    }
-    if definition.has_graphs()
-        && let Err(error) = node.require(ClusterVersion::GRAPHS).await
-    {
-        let is_old = matches!(error, EngineError::ClusterVersion { .. });
-        return match is_old.then(|| definition.without_graphs()) {
-            Some(definition) if !definition.has_graphs() => validate(node, definition),
-            _ => Err(error),
-        };
     }
     Ok((bytes, digest, plan))
 }

@@ -7,7 +7,6 @@ use meson_core::definition::Definition;
 use meson_core::run::RunHeader;
 use meson_core::run::record::Refusal;
 use meson_core::text::without_middle;
-use meson_core::version::ClusterVersion;
 
 use super::{NewRun, Submission};
 use crate::foundation::error::EngineError;
@@ -23,7 +22,6 @@ pub(crate) async fn run(
     reason: &str,
     has_params: bool,
 ) -> Result<NewRun, EngineError> {
-    node.require(ClusterVersion::REFUSED_RUNS).await?;
     submission.refusal = Some(Box::new(Refusal {
         reason: without_middle(reason, REASON_BYTES).into_owned(),
         is_final: !has_params,

@@ -7,7 +7,6 @@ use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use meson_core::residency::Residency;
-use meson_core::version::ClusterVersion;
 
 use crate::catalog::topology::Committed;
 use crate::cluster::Cluster;
@@ -15,7 +14,6 @@ use crate::cluster::shape::outsider;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{Group, ShardKey};
 use crate::foundation::topology::Topology;
-use crate::machine::require;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Maximum number of confined owners.
@@ -241,7 +239,6 @@ impl ShardCall for ConfineGroup {
     const ACTION: &'static str = "confine the shards of the run";
 
     async fn serve(self, leader: Leader) -> Result<Option<String>, EngineError> {
-        require(&leader.shard, ClusterVersion::RESIDENCY).await?;
         let committed = Committed::read(&leader).await?;
         let mut next = committed.topology.clone();
         if let Some(problem) = shard_problem(&leader.node, &next, &self.run, &self.residency) {
@@ -269,7 +266,6 @@ impl ShardCall for ConfineOwner {
     const ACTION: &'static str = "set the residency of the owner";
 
     async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
-        require(&leader.shard, ClusterVersion::RESIDENCY).await?;
         let committed = Committed::read(&leader).await?;
         let mut next = committed.topology.clone();
         next.confined.owners.insert(self.owner, self.residency);

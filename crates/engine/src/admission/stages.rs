@@ -11,7 +11,6 @@ use meson_core::ids::{NodeId, RunId};
 use meson_core::params::{ParamError, bind};
 use meson_core::run::{Plan, RunHeader};
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 
 use super::definition::validate;
 use super::residency::{self, rejected};
@@ -53,11 +52,10 @@ impl NewRun {
             Some(_) => validate(node, new.definition)?,
             None => {
                 confined?;
-                accept(node, new.definition).await?
+                accept(node, new.definition)?
             }
         };
         let definition = plan.definition();
-        node.require(definition.needs()).await?;
         let params = match (bind(definition, new.params), &mut new.refusal) {
             (Ok(params), _) => params,
             (Err(error), None) => return Err(bad_params(definition, error)),
@@ -66,7 +64,7 @@ impl NewRun {
                 BTreeMap::new()
             }
         };
-        if new.from.is_none() || node.require(ClusterVersion::OBSERVED_READS).await.is_err() {
+        if new.from.is_none() {
             new.code.values_mut().for_each(|it| it.modules = None);
         }
         if serde_json::to_vec(&new.code).is_ok_and(|it| it.len() > MAX_CODE_BYTES) {
@@ -104,7 +102,6 @@ impl NewRun {
         let (header, definition) = (&mut self.header, self.plan.definition());
         secrets::check(node, definition, &header.owner).await?;
         if let (Some(origin), None) = (&mut header.from, &header.parent) {
-            node.require(ClusterVersion::FROM_RUN).await?;
             earlier::admit(node, origin, definition, &header.owner).await?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Aliases of artifacts. They are entries in the shard of the cluster, and need cluster version 3.
+//! Aliases of artifacts. They are entries in the shard of the cluster.
 //!
 //! An entry has the digests of its versions. So the retention keeps them, like those that a run refers to.
 
@@ -7,12 +7,11 @@ use meson_core::expression::ArtifactRef;
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Change, Entry, require};
+use crate::machine::{Change, Entry};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// The number of versions in the history of an alias.
@@ -102,7 +101,6 @@ impl ShardCall for MoveAlias {
     const ACTION: &'static str = "set the alias";
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
-        require(&leader.shard, ClusterVersion::ALIASES).await?;
         while !self.try_move(&leader).await? {}
         Ok(())
     }

@@ -1,11 +1,10 @@
 //! Calls to the registry of artifacts. Each owner has its own ids.
 
 use meson_core::owner::Owner;
-use meson_core::version::ClusterVersion;
 
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
-use crate::machine::{ArtifactEntry, Command, Reader, version_of};
+use crate::machine::{ArtifactEntry, Command, Reader};
 use crate::routing::{Leader, ReadCall, ShardCall, on_replicas, shard_call};
 
 shard_call! {
@@ -18,11 +17,7 @@ impl ShardCall for PutArtifact {
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let mut entry = self.0;
-        let version = version_of(&leader.shard).await?;
-        entry.announced = version >= ClusterVersion::AUTOMATION;
-        if version < ClusterVersion::OWNERS {
-            (entry.owner, entry.depth) = (None, None);
-        }
+        entry.announced = true;
         leader
             .commit(&Command::PutArtifact(entry), Self::ACTION)
             .await
@@ -31,7 +26,7 @@ impl ShardCall for PutArtifact {
 
 shard_call! {
     /// Begins to register an artifact, and replies before the commit. Later reads on this leader wait for that commit.
-    /// The sender must keep its record, because the commit can fail. Needs cluster version 5.
+    /// The sender must keep its record, because the commit can fail.
     pub(crate) struct OfferArtifact(pub(crate) Box<ArtifactEntry>);
 }
 
@@ -89,7 +84,7 @@ impl ReadCall for FindArtifact {
 }
 
 shard_call! {
-    /// Finds the artifact of each owner with this name and id, the newest first. Needs cluster version 3.
+    /// Finds the artifact of each owner with this name and id, the newest first.
     pub(crate) struct FindArtifacts as ArtifactsWithId {
         pub(crate) name: String,
         pub(crate) id: String,

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | a regional or a confined run | that of the run |
 //! | a confined deployment | that of its runs |
-//! | another run or deployment, and each one before cluster version 5 | the first group |
+//! | another run or deployment, and each one that was stored before cluster version 5 | the first group |
 //!
 //! An upload only guesses the group. A confined one goes to the store of its region, because no group may be confined yet.
 //! [`keep`] then copies the bundle to its group. A digest names the content, so a reader can use any copy.
@@ -24,7 +24,6 @@ use meson_consensus::Shard;
 use meson_core::definition::Replication;
 use meson_core::ids::RunId;
 use meson_core::residency::Residency;
-use meson_core::version::ClusterVersion;
 
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
@@ -83,11 +82,9 @@ pub(crate) async fn put(
         });
     }
     let mut group = 0;
-    if let Some(run) = run
-        && node.has_seen_version(ClusterVersion::REGIONAL_DATA).await
-    {
+    if let Some(run) = run {
         let near = group_of(node, run, false);
-        // A client of release 0.4 does not state that its run is global, and can do without that region.
+        // The caller may not have stated that its run is global. Such a run can do without that region.
         if !node.leaders().is_lost(&shard_for(node, near, digest)?) {
             group = near;
         }
@@ -156,10 +153,7 @@ pub(crate) async fn keep(
     claim: &Claim,
 ) -> Result<(), EngineError> {
     let is_confined = !residency.is_anywhere();
-    let has_groups = node.has_seen_version(ClusterVersion::REGIONAL_DATA).await;
-    let of_run = run
-        .filter(|_| has_groups)
-        .map(|it| group_of(node, it, is_confined));
+    let of_run = run.map(|it| group_of(node, it, is_confined));
     let group = of_run.unwrap_or_default();
     let shard = shard_for(node, group, digest)?;
     let is_there = is_in(node, &shard, digest).await?;

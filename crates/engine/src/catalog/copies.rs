@@ -14,7 +14,6 @@ use meson_consensus::Shard;
 use meson_core::definition::{Definition, Replication};
 use meson_core::expression::ArtifactRef;
 use meson_core::run::RunHeader;
-use meson_core::version::ClusterVersion;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -80,8 +79,7 @@ pub(crate) async fn files_of_bundle(node: &Node, bundle: &str) -> Result<Vec<Dig
 
 /// Copies the files and the code that a commit is about to name. If a copy fails, the job makes it after the commit.
 pub(crate) async fn before_commit(node: &Node, mut files: BTreeSet<Digest>, bundle: Option<&str>) {
-    if several_stores(node).is_none() || node.require(ClusterVersion::REGIONAL_DATA).await.is_err()
-    {
+    if several_stores(node).is_none() {
         return;
     }
     if let Some(bundle) = bundle {

@@ -2,16 +2,13 @@
 
 use meson_consensus::Shard;
 use meson_core::definition::Replication;
-use meson_core::version::ClusterVersion;
 
 use crate::cluster::Cluster;
-use crate::machine::allows;
 
 /// Returns whether the runs of a shard keep their results and new artifacts in their own group.
 /// Each commit of a global group needs another region anyway, so its runs use the first group.
-pub(crate) async fn stands_alone(node: &Cluster, shard: &Shard) -> bool {
+pub(crate) fn stands_alone(node: &Cluster, shard: &Shard) -> bool {
     let replication = node.topology().group(shard.id()).map(|it| it.replication);
     replication == Some(Replication::Regional)
         && usize::from(shard.id().get()) >= node.shared_shards().len()
-        && allows(shard, ClusterVersion::REGIONAL_DATA).await
 }

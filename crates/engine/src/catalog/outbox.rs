@@ -94,7 +94,7 @@ pub(crate) async fn offer(leader: &Leader, run: &RunId) {
 /// Those of a called workflow or a reused result can be in any of its shards.
 pub(crate) async fn flush(leader: &Leader, run: &RunId) {
     let node = &leader.node;
-    if !stands_alone(node, &leader.shard).await {
+    if !stands_alone(node, &leader.shard) {
         return;
     }
     let ids = node.topology().widest().shards_near(&ShardKey::run(run));
@@ -108,7 +108,7 @@ pub(crate) async fn flush(leader: &Leader, run: &RunId) {
 }
 
 shard_call! {
-    /// Empties the outbox of a shard. Needs cluster version 5.
+    /// Empties the outbox of a shard.
     struct DeliverArtifacts {};
 }
 
@@ -124,7 +124,7 @@ impl ShardCall for DeliverArtifacts {
 
 /// Sends the records of a run, and leaves them in the outbox.
 async fn offer_all(leader: &Leader, run: &RunId) -> Result<(), EngineError> {
-    if !stands_alone(&leader.node, &leader.shard).await {
+    if !stands_alone(&leader.node, &leader.shard) {
         return Ok(());
     }
     let (prefix, mut after) = (format!("{run}/"), None::<String>);

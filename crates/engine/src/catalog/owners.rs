@@ -1,13 +1,12 @@
 //! The settings of owners. They are entries in the shard of the cluster.
 
 use meson_core::owner::{Owner, OwnerSettings, Owners};
-use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Change, Entry, Reader, require, version_of};
+use crate::machine::{Change, Entry, Reader};
 use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// Maximum number of owners with other settings than the default ones.
@@ -31,13 +30,7 @@ pub(crate) fn in_replica(reader: &Reader) -> Result<Owners, EngineError> {
 
 /// Returns the settings with all changes that were acknowledged before this call.
 pub(crate) async fn from_leader(node: &Node) -> Result<Owners, EngineError> {
-    // Release 0.2 does not know the call. The replica of one shard may lag, so any shard counts.
-    for shard in node.shared_shards() {
-        if version_of(shard).await.ok() >= Some(ClusterVersion::OWNERS) {
-            return node.call(&ShardKey::cluster(), ReadOwners {}).await;
-        }
-    }
-    Ok(Owners::default())
+    node.call(&ShardKey::cluster(), ReadOwners {}).await
 }
 
 shard_call! {
@@ -79,7 +72,6 @@ impl ShardCall for ChangeOwner {
     const ACTION: &'static str = "change the settings of the owner";
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
-        require(&leader.shard, ClusterVersion::OWNERS).await?;
         let Self { owner, change } = self;
         loop {
             let reader = leader.read().await?;

@@ -8,7 +8,6 @@ use meson_core::definition::Definition;
 use meson_core::owner::Owner;
 use meson_core::run::RunHeader;
 use meson_core::sizing::{Profile, UsageSummary};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::MissingShard;
 use tracing::warn;
 
@@ -104,14 +103,13 @@ pub(crate) async fn learned(
         workflow: definition.name.clone(),
         owner: Some(header.owner.clone()),
     };
-    let asks_all = node.require(ClusterVersion::REGIONAL_DATA).await.is_err();
     let group = node
         .topology()
         .layout
         .shards_near(&ShardKey::run(&header.id));
     let (mut shards, mut others) = (Vec::new(), Vec::new());
     for shard in node.shards() {
-        if asks_all || group.contains(&shard.id().get()) {
+        if group.contains(&shard.id().get()) {
             shards.push(shard.clone());
         } else {
             others.push(node.read_stale(shard, &call));

@@ -7,28 +7,24 @@ use futures::future::join_all;
 use meson_core::automation::signals::{Newest, PAGE, Signal, entry_name, number_of};
 use meson_core::automation::{Input, Reply};
 use meson_core::owner::{Audience, Owner};
-use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::owners;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
-use crate::machine::{Reader, Stored, require};
+use crate::machine::{Reader, Stored};
 use crate::routing::inbox::unexpected;
 use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// How long a new run waits for the newest signal of a shard. An election is shorter.
 const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asks for the number of the newest signal in each shard whose leader is reachable and has cluster version 3.
+/// Asks for the number of the newest signal in each shard whose leader is reachable.
 ///
 /// With `from_replicas`, a current replica in this region is enough. One that lags would let an earlier signal count.
 pub(crate) async fn newest(node: &Node, from_replicas: bool) -> BTreeMap<u16, u64> {
     let read = node.shared_shards().iter().map(|shard| async {
-        require(shard, ClusterVersion::ORDERED_AUTOMATION)
-            .await
-            .ok()?;
         if from_replicas
             && let Some(Some(newest)) = node.read_current(shard, &PeekNewestSignal {}).await
         {
@@ -41,7 +37,7 @@ pub(crate) async fn newest(node: &Node, from_replicas: bool) -> BTreeMap<u16, u6
 }
 
 shard_call! {
-    /// Reads the number of the newest signal. `None`: [`ReadNewestSignal`] must choose the first one. Needs cluster version 5.
+    /// Reads the number of the newest signal. `None`: [`ReadNewestSignal`] must choose the first one.
     struct PeekNewestSignal {} -> Option<u64>;
 }
 

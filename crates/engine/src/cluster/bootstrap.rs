@@ -160,8 +160,7 @@ impl Newcomer<'_> {
         Ok((mode, record.incarnation))
     }
 
-    /// Keeps the newest topology of these members, so that this node opens the shards of a change at once. Release 0.3 has
-    /// none; then the configuration counts.
+    /// Keeps the newest topology of these members, so that this node opens the shards of a change at once.
     async fn copy_topology(&self, members: BTreeSet<NodeId>) -> Result<(), BootstrapError> {
         match newest_topology(self.peers, Vec::from_iter(members), ANSWER_TIMEOUT).await {
             Some(it) if !it.folder_of(self.node).is_first() => {

@@ -4,7 +4,6 @@
 //! of the members that see the same new store. So one node with a wrong file, or without its mount, never gets a store of its own.
 
 use meson_artifacts::{Gate, Sight, StoreId};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::KnownStore;
 
 const EMPTY: &str = "it has lost its content or its mount, so this node writes nothing there; mount or restore the store; if its content is lost for all nodes, run `mesond take-store` to continue without it";
@@ -22,8 +21,8 @@ pub struct Findings<'a> {
     /// Whether the store has the marker of any cluster, and whether this node has seen that of its own there.
     pub has_marker: bool,
     pub had_marker: bool,
-    /// `None`: it is not known yet.
-    pub version: Option<ClusterVersion>,
+    /// Whether the replicas of this node have received any data.
+    pub has_state: bool,
     /// The other members, without those whose configuration lacks the section.
     pub others: Vec<Sight>,
 }
@@ -116,16 +115,14 @@ impl Findings<'_> {
         let is_other = |other: &String| id.as_ref() != Some(other);
         if !self.has_marker {
             let is_in_use = |it: &Sight| matches!(it, Sight::Uses(other) if is_other(other));
-            match self.version {
-                _ if self.had_marker => return closed(Sight::Lacks, EMPTY),
-                None => return verdict(Sight::Unknown, Gate::Undecided, None),
-                Some(version) if version < ClusterVersion::STORE_MARKERS => {
-                    return verdict(Sight::Uses(String::new()), Gate::Open, None);
-                }
-                Some(_) if self.others.iter().any(is_in_use) => {
-                    return closed(Sight::Lacks, UNSHARED);
-                }
-                Some(_) => {}
+            if self.had_marker {
+                return closed(Sight::Lacks, EMPTY);
+            }
+            if !self.has_state {
+                return verdict(Sight::Unknown, Gate::Undecided, None);
+            }
+            if self.others.iter().any(is_in_use) {
+                return closed(Sight::Lacks, UNSHARED);
             }
         }
         let voters = self.others.iter().filter(|it| **it != Sight::Silent);
@@ -177,7 +174,7 @@ mod tests {
                 id: folder.0.clone(),
                 has_marker: folder.1,
                 had_marker: false,
-                version: Some(ClusterVersion::NEWEST),
+                has_state: true,
                 others: others
                     .map(|it| self.sights.get(&it).cloned().unwrap_or_default())
                     .collect(),

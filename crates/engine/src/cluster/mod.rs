@@ -13,8 +13,7 @@
 //! * [`peer_table`]: the last reported state of each coordinator; [`monitor`]: keeps it up to date.
 //! * [`bootstrap`]: decides how a node without data starts; [`time`]: compares its clock with the others.
 //! * [`standby`]: what a node does whose data cannot be used; [`history`]: what it answers meanwhile.
-//! * [`placement`]: selects the leader of a shard; [`upgrade`]: checks before the cluster version
-//!   is raised.
+//! * [`placement`]: selects the leader of a shard; [`upgrade`]: compares the releases of the members.
 //! * [`leaders`]: the leader of each shard; [`stall`]: watches the disk of this node; [`space`]: its reserve.
 //! * [`topology`]: the groups of shards, as this node knows them; [`shape`]: plans their changes; [`files`]: small files.
 //! * [`danger`]: finds the replicas that do not count now, and the shards that need a node.
@@ -61,7 +60,6 @@ use meson_core::definition::Replication;
 use meson_core::ids::TaskId;
 use meson_core::residency::Residency;
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use meson_protocol::token::ClusterSecret;
 use rand::distr::{Distribution, StandardUniform};
 use rand::rngs::StdRng;
@@ -75,7 +73,6 @@ pub(crate) use self::peer_table::{NodeState, PeerTable};
 use self::stall::DiskState;
 use self::topology::Known;
 use crate::foundation::coordinators::Coordinators;
-use crate::foundation::error::EngineError;
 use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::{EngineLimits, EngineOptions, EngineTiming};
@@ -250,14 +247,6 @@ impl Cluster {
     /// Returns the shard that stores `key`. `None`: this node has not opened it yet.
     pub(crate) fn shard_at(&self, key: &ShardKey) -> Option<Shard> {
         self.inner.consensus.shard(self.shard_of(key))
-    }
-
-    /// Fails if the cluster version in this node's replica is too low.
-    pub(crate) async fn require(&self, needs: ClusterVersion) -> Result<(), EngineError> {
-        match self.shard_at(&ShardKey::cluster()) {
-            Some(shard) => machine::require(&shard, needs).await,
-            None => Ok(()),
-        }
     }
 
     /// Returns the region that should lead a shard. `None`: any region may.

@@ -123,8 +123,8 @@ async fn fetch_states(cluster: &Cluster) {
     futures::future::join_all(fetched).await;
 }
 
-/// Reads the cluster version, and sets it in new shards that this node leads. A node without a
-/// cluster also raises the version, because no other release has to read its commands.
+/// Reads the cluster version, and [sets](machine::begin) it in the shards that this node leads. A node without a
+/// cluster also finishes the upgrade, because no other release has to read its commands.
 async fn update_versions(cluster: &Cluster) {
     let is_alone = cluster.consensus().members().borrow().len() == 1;
     let newest = cluster.options().newest_version;
@@ -132,7 +132,9 @@ async fn update_versions(cluster: &Cluster) {
     for shard in cluster.consensus().shards() {
         let leadership = *shard.leadership().borrow();
         let version = if leadership.local {
-            machine::begin(shard, leadership.term, newest, is_alone).await
+            machine::begin(shard, leadership.term, newest, is_alone)
+                .await
+                .map(Some)
         } else if cluster.leaders().has_replica(shard) {
             machine::stored_version(shard).await
         } else {

@@ -23,7 +23,8 @@ const EXPIRES_AFTER: Duration = Duration::from_secs(3);
 /// Larger differences between clocks are logged.
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
 
-/// The report of a coordinator about itself. The field names are part of the protocol with release 0.1.
+/// The report of a coordinator about itself. The fields after `clock` have defaults, so that
+/// [a new node](super::upgrade::refuse_old_members) can read the report of each release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeState {
     /// It is giving up leadership, and accepts none.
@@ -36,7 +37,7 @@ pub(crate) struct NodeState {
     pub(crate) knows: ClusterVersion,
     /// The current time of its clock.
     pub(crate) clock: Timestamp,
-    /// More about each shard in `leads`. Release 0.3 sends neither this nor the following fields.
+    /// More about each shard in `leads`.
     #[serde(default)]
     pub(crate) details: BTreeMap<u16, Lead>,
     /// The shards in `leads` for which it reaches no majority.
@@ -65,10 +66,10 @@ pub(crate) struct NodeState {
     /// The regions with a store in its configuration.
     #[serde(default)]
     pub(crate) stores: Vec<String>,
-    /// The pools and stores in its configuration. `None`: it has release 0.4.
+    /// The pools and stores in its configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) places: Option<Box<ShapePlaces>>,
-    /// What it finds at the addresses of its stores, by their sections. `None`: it has release 0.5.
+    /// What it finds at the addresses of its stores, by their sections.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sights: Option<BTreeMap<String, Sight>>,
     /// The addresses in its configuration, if the cluster has another `addr` for it.
@@ -81,7 +82,7 @@ pub(crate) struct NodeState {
 pub(crate) struct Lead {
     pub(crate) term: u64,
     pub(crate) voters: Vec<NodeId>,
-    /// The index of the newest commit. Release 0.4 does not send it.
+    /// The index of the newest commit.
     #[serde(default)]
     pub(crate) committed: Option<u64>,
 }

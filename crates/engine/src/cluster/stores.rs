@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use meson_artifacts::{Store, Stores};
 use meson_consensus::NodeId;
 use meson_core::residency::Residency;
-use meson_core::version::ClusterVersion;
 use meson_protocol::token::DataPlace;
 
 use super::{Cluster, other_nodes};
@@ -47,15 +46,6 @@ impl Cluster {
         {
             return Some(format!(
                 "[store.{region}] is retired; use another region, or open it with `mesonctl cluster apply`"
-            ));
-        }
-        if self
-            .peer_table()
-            .version()
-            .is_some_and(|it| it < ClusterVersion::RESIDENCY)
-        {
-            return Some(format!(
-                "[store.{region}] needs cluster version 4; run `mesonctl cluster upgrade`"
             ));
         }
         let node = self.node_without_store(region)?;

@@ -1,7 +1,7 @@
 //! Requests between coordinators, in MessagePack behind a version byte ([`meson_protocol::wire`]).
 //!
 //! Structs are encoded with field names, so neighboring releases may differ in optional fields. The
-//! names of variants and fields are part of the protocol with release 0.1: keep them when a type is
+//! names of variants and fields are part of the protocol with the previous release: keep them when a type is
 //! renamed.
 
 use std::time::Duration;
@@ -40,9 +40,9 @@ pub(crate) enum PeerCall<C> {
     Topology,
     /// A part of a verification of data.
     Check(Check),
-    /// Reports that reads of a shard need this log index. Needs cluster version 5.
+    /// Reports that reads of a shard need this log index.
     Published { shard: u16, index: u64 },
-    /// An encoded [`LeaderCall`] that only reads, for any replica. Needs cluster version 5.
+    /// An encoded [`LeaderCall`] that only reads, for any replica.
     Replica { request: Bytes, may_lag: bool },
 }
 
@@ -181,7 +181,7 @@ pub(super) async fn fetch_topology(
     }
 }
 
-/// Returns the newest stored topology of these nodes. Release 0.3 has none.
+/// Returns the newest stored topology of these nodes.
 pub(super) async fn newest_topology(
     peers: &dyn Coordinators,
     nodes: Vec<NodeId>,

@@ -28,8 +28,8 @@ pub enum ErrorKind {
 
 /// Why new work is refused for now. Nothing was stored.
 ///
-/// Its kind is [`ErrorKind::Unavailable`], and only its code differs. So a coordinator of release 0.4 can read the
-/// error, and keeps the runs of schedules and triggers for another try.
+/// Its kind is [`ErrorKind::Unavailable`], and only its code differs. So a coordinator keeps the runs of
+/// schedules and triggers for another try.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Overload {
     /// A coordinator has too many runs and attempts.

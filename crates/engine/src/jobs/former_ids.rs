@@ -19,7 +19,7 @@ async fn run(node: Node) {
     loop {
         let generation = ids::generation(&node);
         tokio::time::sleep(PAUSE).await;
-        if generation == 0 || !node.reads_replicas().await {
+        if generation == 0 || !node.reads_replicas() {
             continue;
         }
         for shard in node.shared_shards() {

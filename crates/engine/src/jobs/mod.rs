@@ -5,6 +5,7 @@ pub(crate) mod artifacts;
 pub(crate) mod automation;
 pub(crate) mod copies;
 pub(crate) mod former_ids;
+pub(crate) mod migration;
 pub(crate) mod reshape;
 pub(crate) mod retention;
 pub(crate) mod signals;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use meson_consensus::{NodeId, ProposeError, Shard, Term};
+use meson_consensus::NodeId;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::{RunId, TaskId};
 use meson_core::owner::Owner;
@@ -19,8 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::stored::codec as codec_error;
-use super::version::{RELEASE, require};
+use super::version::RELEASE;
 use crate::foundation::error::EngineError;
 
 /// An artifact in the registry.
@@ -115,15 +114,6 @@ pub enum Deletion {
     Profiles { before: Timestamp },
     /// A definition or bundle that is marked as idle, with its mark. For a blob, only the mark.
     Idle { digest: String },
-}
-
-impl Deletion {
-    fn needs_owners(&self) -> bool {
-        matches!(
-            self,
-            Self::Artifact { owner: Some(_), .. } | Self::Profiles { .. }
-        )
-    }
 }
 
 /// The result of a [`Deletion`].
@@ -232,34 +222,22 @@ impl Command {
     /// a command.
     pub(crate) fn needs(&self) -> ClusterVersion {
         match self {
-            Self::CreateRun { header, .. } if !header.flags.is_empty() => ClusterVersion::COMMANDS,
-            Self::CreateRun { header, .. } if header.refusal.is_some() => ClusterVersion::REFUSED_RUNS,
-            Self::CreateRun { header, .. } if header.needs_observed_reads() => ClusterVersion::OBSERVED_READS,
-            Self::CreateRun { generation: Some(_), .. } => ClusterVersion::RESHAPING,
-            Self::CreateRun { header, .. } if header.from.is_some() || !header.code.is_empty() => ClusterVersion::FROM_RUN,
-            Self::CreateRun { header, .. } if header.dates_children || !header.signals_before.is_empty() => ClusterVersion::ORDERED_AUTOMATION,
-            Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::OWNERS,
-            Self::AssignArtifacts { .. } => ClusterVersion::OWNERS,
-            Self::Delete { items, .. } if items.iter().any(Deletion::needs_owners) => ClusterVersion::OWNERS,
-            Self::CreateRun {
-                header, indexed, ..
-            } if *indexed || header.has_metadata() => ClusterVersion::RUN_METADATA,
-            Self::PutArtifact(entry) if entry.announced => ClusterVersion::AUTOMATION,
             Self::CreateRun { .. }
             | Self::PutArtifact(_)
+            | Self::AssignArtifacts { .. }
             | Self::PutBundlePiece { .. }
             | Self::SetFrameworkId { .. }
             | Self::RegisterNode { .. }
+            | Self::PutToken(_)
+            | Self::RemoveToken { .. }
+            | Self::MarkStuck { .. }
+            | Self::Delete { .. }
+            | Self::MarkIdle { .. }
+            | Self::Write { .. }
             // Proposed only if all coordinators support the new version.
             | Self::RaiseVersion { .. }
             // The run's actor checks the version of each event.
-            | Self::RunEvents { .. } => ClusterVersion::BASE,
-            Self::PutToken(_)
-            | Self::RemoveToken { .. } => ClusterVersion::TOKENS,
-            Self::MarkStuck { .. } => ClusterVersion::RUN_CONTROL,
-            Self::Delete { .. }
-            | Self::MarkIdle { .. } => ClusterVersion::RETENTION,
-            Self::Write { .. } => ClusterVersion::ENTRIES,
+            | Self::RunEvents { .. } => ClusterVersion::FLOOR,
         }
     }
 }
@@ -360,42 +338,6 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
 /// Decodes a value that was encoded by [`encode`].
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     codec::decode("a stored value", bytes)
-}
-
-/// Commits a command and returns the response. Fails if some coordinators may not be able to read
-/// the command.
-pub(crate) async fn propose(
-    shard: &Shard,
-    fence: Term,
-    command: &Command,
-) -> Result<Response, EngineError> {
-    require(shard, command.needs()).await?;
-    let committed = shard
-        .propose(fence, written(command).map_err(codec_error)?.into())
-        .await
-        .map_err(propose_error)?;
-    decode(&committed.response).map_err(codec_error)
-}
-
-fn propose_error(error: ProposeError) -> EngineError {
-    let action = "commit the change";
-    match error {
-        ProposeError::TooLarge { limit, got } => EngineError::TooLarge {
-            what: "a change of a run",
-            bytes: got,
-            limit,
-            remedy: "store large data as an artifact, and pass its name",
-        },
-        ProposeError::Rejected { reason } => EngineError::Internal { action, reason },
-        ProposeError::NotLeader { .. }
-        | ProposeError::Fenced { .. }
-        | ProposeError::Interrupted { .. }
-        | ProposeError::Closed
-        | ProposeError::Fatal { .. } => EngineError::Unavailable {
-            action,
-            reason: error.to_string(),
-        },
-    }
 }
 
 /// A new value for one entry.

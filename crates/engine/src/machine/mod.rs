@@ -13,8 +13,8 @@
 //! * [`tables`]: entries, small values with a revision. Most new data needs no other command.
 //! * [`delete`]: deletes objects. [`digests`]: finds references to stored data.
 //! * [`read`]: reads the state. [`stored`]: reads single values. [`definitions`]: a cache of definitions.
-//! * [`version`]: the cluster version. [`upgrade`]: raises it.
-//! * [`positional`]: translates the data from before release 0.1.
+//! * [`version`]: the cluster version. [`upgrade`]: raises it. [`mod@propose`]: proposes what it allows.
+//! * [`migration`]: reads and converts the data of earlier releases.
 //!
 //! Applying a command is deterministic. An invalid command changes nothing and gets the response
 //! [`Response::Refused`]. If a replica cannot read a command, or a record that the command changes,
@@ -31,13 +31,13 @@
 //! 2. A new field of a stored type needs a default value that means "as before". Leave the field
 //!    out if it has this value: `#[serde(default, skip_serializing_if = "Option::is_none")]`. In
 //!    `needs`, add an arm with a guard for all other values.
-//! 3. Add a name to the table of features in [`ClusterVersion`], and return it. It gets the number
-//!    of the release in development. The versions of released features must not change. Tests use
-//!    numbers, so that they notice a change of the table.
+//! 3. Add a constant with the name of the feature to [`ClusterVersion`], and return it. It gets the
+//!    number of the release in development. Delete it, with all code that asks for it, when the
+//!    [floor](ClusterVersion::FLOOR) reaches that number.
 //!
 //! [`ClusterVersion`]: meson_core::version::ClusterVersion
 //!
-//! If the cluster version is too low, [`propose`] fails with
+//! If the cluster version is too low, [`propose()`] fails with
 //! [`EngineError::ClusterVersion`](crate::foundation::error::EngineError::ClusterVersion), which
 //! tells the user what to do. If the leader itself decides to propose something new, it must call
 //! [`require`] first. If that fails, it must do the same as the earlier release.
@@ -54,11 +54,12 @@ mod digests;
 mod holders;
 pub(crate) mod keys;
 mod launches;
+mod migration;
 mod news;
 #[cfg(test)]
 mod owner_tests;
-mod positional;
 mod profiles;
+mod propose;
 mod read;
 #[cfg(test)]
 pub(crate) mod recorded;
@@ -67,7 +68,7 @@ mod stored;
 mod stores;
 mod tables;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tokens;
 mod upgrade;
 mod version;
@@ -79,7 +80,6 @@ use meson_core::run::record::CodecError;
 use meson_core::version::ClusterVersion;
 
 use self::command::encode;
-pub(crate) use self::command::propose;
 pub use self::command::{
     ArtifactEntry, BundleMeta, Change, Command, Deleted, Deletion, OwnedArtifact, Response, Stuck,
     TokenRecord,
@@ -89,14 +89,14 @@ pub use self::definitions::{Definitions, digest_of};
 pub(crate) use self::digests::{DigestPage, RESULTS, find as digests_in};
 pub(crate) use self::holders::{BACKUPS, HolderPage};
 pub(crate) use self::keys::Announced;
-pub use self::positional::Positional;
+pub use self::migration::positional::Positional;
+pub(crate) use self::propose::{begin, propose};
 pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};
 pub(crate) use self::runs::Generation;
 pub(crate) use self::stored::codec;
 pub(crate) use self::tables::Stored;
-pub(crate) use self::upgrade::begin;
 pub use self::version::stored_version;
-pub(crate) use self::version::{RELEASE, allows, require, version_of};
+pub(crate) use self::version::{RELEASE, require};
 
 #[cfg(test)]
 pub(crate) use self::read::LOADED;
@@ -115,7 +115,7 @@ impl ShardMachine {
             Command::RaiseVersion { to } => Ok(to),
             Command::RunEvents { events, .. } => events
                 .iter()
-                .try_fold(ClusterVersion::BASE, |needs, event| {
+                .try_fold(ClusterVersion::FLOOR, |needs, event| {
                     Ok(needs.max(RunEvent::decode(event)?.needs()))
                 }),
             other => Ok(other.needs()),

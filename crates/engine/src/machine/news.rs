@@ -6,11 +6,11 @@ use bytes::Bytes;
 use meson_consensus::Transaction;
 use meson_core::automation::news::{News, NewsEvent, Source};
 use meson_core::run::{RunHeader, RunStatus};
-use meson_core::version::ClusterVersion;
 
 use super::command::{ArtifactEntry, encode};
+use super::keys;
+use super::migration::has_owners;
 use super::stored::read_number;
-use super::{keys, version};
 
 /// Number of news that a shard keeps. A reader that falls behind further misses some.
 const KEPT: u64 = 50_000;
@@ -23,7 +23,7 @@ pub(super) fn run_ended(tx: &mut Transaction<'_>, header: &RunHeader, status: &R
             workflow: header.workflow.clone(),
             state: status.state.name().to_owned(),
         };
-        let source = version::has(tx, ClusterVersion::OWNERS).then(|| Source {
+        let source = has_owners(tx).then(|| Source {
             owner: header.owner.clone(),
             depth: header.depth(),
         });

@@ -6,15 +6,10 @@ use meson_core::ids::TaskId;
 use meson_core::units::{Bytes, Timestamp};
 use meson_core::version::ClusterVersion;
 
-use super::tests::{events, header, measured, open, reader};
-use super::{ArtifactEntry, Command, Deletion, OwnedArtifact, Response, propose};
+use super::tests::{commit_as_is as commit, events, header, measured, open, reader};
+use super::{ArtifactEntry, Command, Deletion, OwnedArtifact};
 
 const DAY: u64 = 86_400_000;
-
-async fn commit(shard: &Shard, term: Term, command: Command) {
-    let response = propose(shard, term, &command).await.unwrap();
-    assert!(matches!(response, Response::Done | Response::Deleted(_)));
-}
 
 /// Commits a run with one measured attempt.
 async fn run(shard: &Shard, term: Term, id: &str, owner: &str, mib: u64, day: u64) {

@@ -1,26 +1,18 @@
 //! The resource usage of steps. The record of a step covers all runs of its workflow and owner in this
 //! shard, and is updated by the command that ends an attempt.
-//!
-//! Before cluster version 3, a profile has no owner and does not expire. [`assign_owners`] converts it.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use meson_consensus::Transaction;
-use meson_core::owner::Owner;
 use meson_core::run::{RunEvent, RunHeader};
 use meson_core::sizing::Profile;
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 
 use super::command::{Deleted, decode, encode};
-use super::keys::{self, RunKeys};
-use super::stored::read_header;
-use super::{Fault, version};
-
-/// The newest runs that [`assign_owners`] reads for workflows without an index.
-const RECENT_RUNS: usize = 10_000;
+use super::migration::has_owners;
+use super::{Fault, keys};
 
 /// A key with its new value. `None`: it is deleted.
 pub(super) type Update = (Vec<u8>, Option<Vec<u8>>);
@@ -32,7 +24,7 @@ pub(super) fn updates(
     at: Timestamp,
     events: &[RunEvent],
 ) -> Result<Vec<Update>, Fault> {
-    let owner = version::has(tx, ClusterVersion::OWNERS).then_some(&header.owner);
+    let owner = has_owners(tx).then_some(&header.owner);
     // Each profile with the time of its last stored use.
     let mut profiles: BTreeMap<Vec<u8>, (Profile, Option<Timestamp>)> = BTreeMap::new();
     for event in events {
@@ -90,46 +82,4 @@ pub(super) fn delete_unused(
         0 => Deleted::Part,
         _ => Deleted::All,
     }
-}
-
-/// Gives each profile without an owner that of the newest run of its workflow. If these runs are deleted, it gets
-/// the only owner in this shard, or else the default owner.
-pub(super) fn assign_owners(tx: &mut Transaction<'_>) -> Result<(), Fault> {
-    let ownerless: Vec<(Bytes, Bytes)> = tx.scan(keys::OWNERLESS_PROFILES).collect();
-    if ownerless.is_empty() {
-        return Ok(());
-    }
-    let mut recent: BTreeMap<String, Owner> = BTreeMap::new();
-    for header in newest_runs(tx, keys::BY_TIME, RECENT_RUNS) {
-        recent.entry(header.workflow).or_insert(header.owner);
-    }
-    let only = recent.values().next();
-    let only = only.filter(|first| recent.values().all(|owner| owner == *first));
-    let mut moved = Vec::new();
-    for (key, value) in ownerless {
-        let name = String::from_utf8_lossy(&key[keys::OWNERLESS_PROFILES.len()..]);
-        let (workflow, step) = name.split_once('\0').unwrap_or_default();
-        let indexed = || newest_runs(tx, &keys::runs_of(workflow), 1).pop();
-        let owner = recent.get(workflow).cloned();
-        let owner = owner.or_else(|| Some(indexed()?.owner));
-        let mut profile: Profile = decode(&value)?;
-        profile.owner = Some(owner.or_else(|| only.cloned()).unwrap_or_default());
-        let new = keys::profile(workflow, profile.owner.as_ref(), step);
-        moved.push((key.clone(), new, profile.last_at, encode(&profile)?));
-    }
-    for (old, new, used_at, value) in moved {
-        tx.delete(old);
-        tx.put(keys::profile_use(used_at, &new), Bytes::new());
-        tx.put(new, value);
-    }
-    Ok(())
-}
-
-/// Returns the first runs of an index. Leaves out damaged ones.
-fn newest_runs(tx: &Transaction<'_>, index: &[u8], limit: usize) -> Vec<RunHeader> {
-    let header = |(key, _): (Bytes, Bytes)| {
-        let (_, run) = keys::read_newest_first(&key[index.len()..])?;
-        Some(*read_header(tx, &RunKeys::new(&run)).ok()?)
-    };
-    tx.scan(index).take(limit).filter_map(header).collect()
 }

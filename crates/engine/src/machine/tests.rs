@@ -15,7 +15,7 @@ use meson_core::version::ClusterVersion;
 
 use super::*;
 
-pub(super) async fn open(dir: &std::path::Path) -> (ConsensusNode, Shard, Term) {
+pub(crate) async fn open(dir: &std::path::Path) -> (ConsensusNode, Shard, Term) {
     let options = Options::single(ClusterId::new("test"), NodeId::new(1), 1);
     let node = ConsensusNode::open(dir, options, Arc::new(ShardMachine))
         .await
@@ -23,6 +23,14 @@ pub(super) async fn open(dir: &std::path::Path) -> (ConsensusNode, Shard, Term) 
     let shard = node.shards()[0].clone();
     let term = shard.wait_until_leader().await.unwrap();
     (node, shard, term)
+}
+
+/// Commits a command as an earlier release has done: the cluster version stays as it is.
+pub(crate) async fn commit_as_is(shard: &Shard, term: Term, command: Command) {
+    let written = command::written(&command).unwrap();
+    let committed = shard.propose(term, written.into()).await.unwrap();
+    let response: Response = command::decode(&committed.response).unwrap();
+    assert!(matches!(response, Response::Done | Response::Deleted(_)));
 }
 
 pub(super) async fn reader(shard: &Shard) -> Reader {
@@ -336,10 +344,7 @@ async fn state_of_a_later_cluster_version_is_refused() {
     let (node, shard, term) = open(dir.path()).await;
     let newest = ClusterVersion::NEWEST;
     begin(&shard, term, newest, false).await.unwrap();
-    assert_eq!(
-        version::version_of(&shard).await.unwrap(),
-        ClusterVersion::NEWEST
-    );
+    assert_eq!(stored_version(&shard).await.unwrap(), Some(newest));
     let to = ClusterVersion(ClusterVersion::NEWEST.0 + 1);
     let needs = require(&shard, to).await.unwrap_err();
     assert!(
@@ -351,6 +356,28 @@ async fn state_of_a_later_cluster_version_is_refused() {
     let failure = node.failures().borrow().clone().unwrap().to_string();
     assert!(failure.contains("supports versions up to"), "{failure}");
     node.shutdown().await;
+}
+
+#[tokio::test]
+async fn old_shard_rises_to_the_floor_before_its_first_change() {
+    for old in 1..=5 {
+        let dir = tempfile::tempdir().unwrap();
+        let (node, shard, term) = open(dir.path()).await;
+        let to = ClusterVersion(old);
+        commit_as_is(&shard, term, Command::RaiseVersion { to }).await;
+        propose(&shard, term, &create("w-1", 1)).await.unwrap();
+        assert_eq!(
+            stored_version(&shard).await.unwrap(),
+            Some(ClusterVersion::V6)
+        );
+        let begun = begin(&shard, term, ClusterVersion::NEWEST, false).await;
+        assert_eq!(
+            begun.unwrap(),
+            ClusterVersion::V6,
+            "an operator decides the rest"
+        );
+        node.shutdown().await;
+    }
 }
 
 pub(super) fn measured(node: u32, step: &str, mib: u64) -> RunEvent {

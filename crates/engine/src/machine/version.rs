@@ -1,8 +1,8 @@
 //! The cluster version. It decides which commands may be proposed.
 //!
 //! It is part of the state of every shard, so all replicas change it at the same position in the
-//! log. A new shard starts with the newest version that its first leader supports. Later an
-//! operator raises the version.
+//! log. A new shard starts with the newest version that its first leader supports. A leader
+//! raises an older shard to the floor, and an operator raises it further.
 
 use meson_consensus::{CannotApply, Consistency, Shard, Transaction};
 use meson_core::version::ClusterVersion;
@@ -75,20 +75,15 @@ pub async fn stored_version(shard: &Shard) -> Result<Option<ClusterVersion>, Eng
 }
 
 /// Returns the cluster version of a shard. A new shard will start with the newest version.
-pub(crate) async fn version_of(shard: &Shard) -> Result<ClusterVersion, EngineError> {
+async fn version_of(shard: &Shard) -> Result<ClusterVersion, EngineError> {
     Ok(stored_version(shard)
         .await?
         .unwrap_or(ClusterVersion::NEWEST))
 }
 
-/// Returns whether a shard may use a feature. False if its version cannot be read.
-pub(crate) async fn allows(shard: &Shard, feature: ClusterVersion) -> bool {
-    require(shard, feature).await.is_ok()
-}
-
 /// Fails if the cluster version is lower than `needs`.
 pub(crate) async fn require(shard: &Shard, needs: ClusterVersion) -> Result<(), EngineError> {
-    if needs == ClusterVersion::BASE {
+    if needs <= ClusterVersion::FLOOR {
         return Ok(());
     }
     let has = version_of(shard).await?;

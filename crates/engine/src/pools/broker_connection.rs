@@ -1,15 +1,12 @@
 //! The server side of a remote broker: it passes messages from step actors on another coordinator
 //! to the local broker, and sends the broker's signals back.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use actix::prelude::*;
-use bytes::Bytes;
 use meson_broker::BrokerLink;
 use meson_broker::messages::{Acknowledge, Adopt, Confirm, Enqueue, Kill, Signal, Unheard};
 use meson_consensus::{FrameSource, FrameStream, NodeId};
-use meson_core::ids::TaskId;
 use tokio::sync::{oneshot, watch};
 
 use super::directory::BrokerDirectory;
@@ -81,7 +78,6 @@ async fn receive(
     relay: &Addr<SignalRelay>,
     mut window: Window,
 ) -> String {
-    let mut payloads = BTreeMap::new();
     loop {
         let frame = match source.next().await {
             Ok(Some(frame)) => frame,
@@ -89,7 +85,7 @@ async fn receive(
             Err(error) => return error.to_string(),
         };
         match wire::decode::<ToBroker>("a message to a broker", &frame) {
-            Ok(message) => forward(link, relay, &mut window, &mut payloads, message).await,
+            Ok(message) => forward(link, relay, &mut window, message).await,
             Err(error) => {
                 tracing::warn!(%error, "invalid message to a broker");
                 return error.to_string();
@@ -99,22 +95,15 @@ async fn receive(
 }
 
 /// Passes a message to the broker. Waits while the broker is behind.
-///
-/// Release 0.1 sends the payload of a task with the request, and not with the confirmation.
-/// `payloads` keeps it until then.
 async fn forward(
     link: &BrokerLink,
     relay: &Addr<SignalRelay>,
     window: &mut Window,
-    payloads: &mut BTreeMap<TaskId, Bytes>,
     message: ToBroker,
 ) {
     let observer = relay.clone().recipient();
     match message {
         ToBroker::Enqueue(request) => {
-            if !request.payload.is_empty() {
-                payloads.insert(request.task.clone(), request.payload);
-            }
             let enqueue = Enqueue {
                 task: request.task,
                 shape: request.shape,
@@ -122,7 +111,6 @@ async fn forward(
                 owner: request.owner,
                 backlog: request.backlog,
                 is_recount: request.is_recount,
-                payload: Bytes::new(),
                 term: request.term,
                 observer,
             };
@@ -131,11 +119,8 @@ async fn forward(
         ToBroker::Confirm {
             task,
             agents,
-            mut payload,
+            payload,
         } => {
-            if payload.is_empty() {
-                payload = payloads.get(&task).cloned().unwrap_or_default();
-            }
             let confirm = Confirm {
                 task,
                 agents,
@@ -159,7 +144,6 @@ async fn forward(
             window.pass(&link.adopt, adopt).await;
         }
         ToBroker::Kill { task, agent } => {
-            payloads.remove(&task);
             let kill = Kill {
                 task,
                 agent,
@@ -168,12 +152,10 @@ async fn forward(
             window.pass(&link.kill, kill).await;
         }
         ToBroker::Acknowledge { task, agent, uuid } => {
-            payloads.remove(&task);
             let acknowledge = Acknowledge { task, agent, uuid };
             window.pass(&link.acknowledge, acknowledge).await;
         }
         ToBroker::Unheard { task } => {
-            payloads.remove(&task);
             let unheard = Unheard { task, observer };
             window.pass(&link.unheard, unheard).await;
         }

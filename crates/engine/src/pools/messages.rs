@@ -1,7 +1,7 @@
 //! Messages between the client and the server of a remote broker. See
 //! [`messages`](meson_broker::messages) of the broker for their meaning.
 //!
-//! The names of variants and fields are part of the protocol with release 0.1.
+//! The names of variants and fields are part of the protocol with the previous release.
 
 use std::mem::discriminant;
 
@@ -38,16 +38,12 @@ pub(super) enum ToBroker {
     Confirm {
         task: TaskId,
         agents: Vec<Seat>,
-        /// Missing in release 0.1, which sends it with the request.
-        #[serde(default)]
         payload: Bytes,
     },
     Adopt {
         task: TaskId,
         agent: Seat,
         claim: Option<Box<Allocation>>,
-        /// Missing in release 0.1, as in [`Request`].
-        #[serde(default)]
         term: u64,
     },
     Kill {
@@ -76,10 +72,6 @@ pub(super) struct Request {
     pub(super) backlog: Option<Backlog>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_recount: bool,
-    /// Only for brokers of release 0.1.
-    #[serde(default)]
-    pub(super) payload: Bytes,
-    #[serde(default)]
     pub(super) term: u64,
 }
 
@@ -90,7 +82,7 @@ pub(super) enum FromBroker {
     Up,
     /// Whether the broker has a session with the resource manager.
     Session(bool),
-    /// The broker has a session, but no agents. Needs cluster version 4.
+    /// The broker has a session, but no agents.
     NoAgents,
     Signal(Signal),
 }

@@ -266,7 +266,6 @@ impl Handler<Enqueue> for RemoteBroker {
             owner: request.owner,
             backlog: request.backlog,
             is_recount: request.is_recount,
-            payload: request.payload,
             term: request.term,
         })));
     }

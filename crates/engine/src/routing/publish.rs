@@ -36,7 +36,7 @@ impl Node {
 
     /// Waits until the commits of a shard count on each connected node. Takes at most [`LEASE`].
     pub(crate) async fn publish(&self, key: &ShardKey) {
-        let (Some(shard), true) = (self.shard_at(key), self.reads_replicas().await) else {
+        let (Some(shard), true) = (self.shard_at(key), self.reads_replicas()) else {
             return;
         };
         let end = Instant::now() + LEASE;
@@ -99,7 +99,7 @@ async fn applied(shard: &Shard, index: u64, limit: Duration) -> Option<Reader> {
 }
 
 shard_call! {
-    /// Sends the index of the newest commit to each node with a lease. Needs cluster version 5.
+    /// Sends the index of the newest commit to each node with a lease.
     struct Publish {};
 }
 

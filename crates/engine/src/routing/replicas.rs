@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meson_consensus::{Shard, ShardId};
-use meson_core::version::ClusterVersion;
 use serde::de::IgnoredAny;
 use tokio::time::{Instant, sleep};
 
@@ -54,7 +53,7 @@ impl Node {
         what: &str,
         is_found: impl Fn(&C::Reply) -> bool + Send + Sync,
     ) -> Result<C::Reply, EngineError> {
-        let (Some(shard), true) = (self.shard_at(key), self.reads_replicas().await) else {
+        let (Some(shard), true) = (self.shard_at(key), self.reads_replicas()) else {
             return self.call(key, call).await;
         };
         if let Some(Ok(reply)) = self.ask_region(&shard, &call, false).await
@@ -108,21 +107,9 @@ impl Node {
         }
     }
 
-    /// Returns whether any replica on this node shows that all coordinators know a feature.
-    pub(crate) async fn has_seen_version(&self, feature: ClusterVersion) -> bool {
-        if self.peer_table().version() >= Some(feature) {
-            return true;
-        }
-        match self.shard_at(&ShardKey::cluster()) {
-            Some(shard) => stored_version(&shard).await.ok().flatten() >= Some(feature),
-            None => false,
-        }
-    }
-
     /// Returns whether reads use replicas. With one group, each run needs the same majority as the shared state.
-    pub(crate) async fn reads_replicas(&self) -> bool {
-        let has_groups = self.topology().widest().groups().len() > 1;
-        has_groups && self.has_seen_version(ClusterVersion::LOCAL_READS).await
+    pub(crate) fn reads_replicas(&self) -> bool {
+        self.topology().widest().groups().len() > 1
     }
 
     /// Serves a call from a replica in this region. `None`: it has none that is current, or with `may_lag` none at all.
@@ -133,7 +120,7 @@ impl Node {
         call: &C,
         may_lag: bool,
     ) -> Option<Result<C::Reply, EngineError>> {
-        if !self.reads_replicas().await {
+        if !self.reads_replicas() {
             return None;
         }
         if self.has_whole_replica(shard) {

@@ -8,14 +8,13 @@ use meson_core::definition::{Definition, Replication};
 use meson_core::ids::{IdError, RunId, TaskId};
 use meson_core::owner::Owner;
 use meson_core::units::{Duration, Timestamp};
-use meson_core::version::ClusterVersion;
 use sha2::{Digest, Sha256};
 
 use super::summary;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{ID_ALPHABET, Layout, ShardKey, TAG_BYTES};
-use crate::machine::{Change, Generation, Reader, version_of};
+use crate::machine::{Change, Generation, Reader};
 use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
 /// Characters after the name of the workflow in an id that is derived from a hash.
@@ -110,14 +109,7 @@ pub(crate) async fn run_id_for_key(
     if found.is_some_and(|run| run.owner == *owner) {
         return Ok(shared);
     }
-    let own = keyed_run_id(node, definition, &format!("{owner}\0{key}")).await?;
-    let version = match node.shard_at(&ShardKey::cluster()) {
-        Some(shard) => version_of(&shard).await?,
-        None => ClusterVersion::NEWEST,
-    };
-    // Another coordinator may have seen version 3 earlier than this one.
-    let is_own = version >= ClusterVersion::OWNERS || summary::find(node, &own).await?.is_some();
-    Ok(if is_own { own } else { shared })
+    keyed_run_id(node, definition, &format!("{owner}\0{key}")).await
 }
 
 /// Returns the workflow whose schedule, triggers or keys can derive this id.
@@ -213,7 +205,7 @@ pub(crate) async fn close(leader: &Leader, generation: usize) -> Result<(), Engi
 }
 
 shard_call! {
-    /// Returns whether a shard is closed and lacks a run. That is final, so any replica can answer. Needs cluster version 5.
+    /// Returns whether a shard is closed and lacks a run. That is final, so any replica can answer.
     struct LacksFormerId {
         run: RunId,
         generation: usize,

@@ -3,7 +3,6 @@
 use meson_core::alias;
 use meson_core::automation::news::Source;
 use meson_core::owner::Owner;
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{AliasVersion, AliasView, ArtifactView};
 
 use super::Engine;
@@ -73,9 +72,6 @@ impl Engine {
     }
 
     async fn alias_entries(&self) -> Result<Vec<AliasEntry>, EngineError> {
-        if !self.supports(ClusterVersion::ALIASES).await? {
-            return Ok(Vec::new());
-        }
         let prefix = String::new();
         let all = self
             .node
@@ -105,7 +101,6 @@ impl Engine {
             remedy: alias::REMEDY.to_owned(),
         })?;
         let key = ShardKey::cluster();
-        self.node.require(ClusterVersion::ALIASES).await?;
         let mut to = None;
         if let Some((id, digest)) = id.zip(digest) {
             let mut earlier = history(&self.node, &owner, alias).await?.into_iter();

@@ -8,7 +8,6 @@ use meson_protocol::api::{ClusterView, Loss, NodeView, PartKind, RepairView, Sha
 use meson_protocol::survival::Leaving;
 
 use super::Engine;
-use crate::actors::ActorLeader;
 use crate::cluster::monitor::reachable_among;
 use crate::cluster::shape::losses;
 use crate::cluster::stall::{DiskState, STALLED};
@@ -16,8 +15,8 @@ use crate::cluster::{upgrade, wire};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::options::DRILL;
+use crate::jobs::migration::RaiseVersion;
 use crate::jobs::reshape::members::membership_result;
-use crate::machine::Command;
 use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Time limit for a transfer of leadership.
@@ -186,8 +185,7 @@ impl Engine {
         let to = self.node.options().newest_version;
         upgrade::check(&self.node, to).await?;
         for shard in self.node.shards() {
-            let call = self.node.attach(RaiseVersion { to });
-            self.node.call_shard(shard, call).await?;
+            self.node.call_shard(shard, RaiseVersion { to }).await?;
         }
         tracing::info!(version = %to, "cluster version raised");
         self.node.peer_table().set_version(Some(to));
@@ -310,23 +308,5 @@ impl ShardCall for TransferLeadership {
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         membership_result(leader.shard.transfer(self.to).await, Self::ACTION)
-    }
-}
-
-shard_call! {
-    pub(super) struct RaiseVersion {
-        to: ClusterVersion,
-    };
-}
-
-impl ShardCall<ActorLeader> for RaiseVersion {
-    const ACTION: &'static str = "raise the cluster version";
-
-    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
-        upgrade::check(&leader.node, self.to).await?;
-        let command = Command::RaiseVersion { to: self.to };
-        leader.commit(&command, Self::ACTION).await?;
-        leader.node.retention_work().notify_one();
-        Ok(())
     }
 }

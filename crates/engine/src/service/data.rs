@@ -8,7 +8,6 @@ use meson_core::expression::ArtifactRef;
 use meson_core::ids::{TaskId, is_name};
 use meson_core::owner::Owner;
 use meson_core::run::ARTIFACT_ID_BYTES;
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::ArtifactView;
 
 use super::Engine;
@@ -18,7 +17,7 @@ use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::IsIdle;
-use crate::machine::{ArtifactEntry, codec, require};
+use crate::machine::{ArtifactEntry, codec};
 use crate::routing::ShardCall;
 use crate::runs::ids;
 
@@ -78,9 +77,6 @@ impl Engine {
             });
         }
         let key = ShardKey::artifact(&name, id);
-        if let Some(shard) = self.node.shard_at(&key) {
-            require(&shard, ClusterVersion::UPLOADS).await?;
-        }
         let task: TaskId = task
             .map_or_else(|| "upload.upload.1".parse(), Ok)
             .map_err(codec)?;

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::run::view::{self, FailureGroups};
 use meson_core::run::{Plan, Records, RunState};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::RunSummary;
 
 use super::Engine;
@@ -13,7 +12,7 @@ use crate::actors::calls::retry::RetryIterations;
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{self, codec};
+use crate::machine::codec;
 use crate::routing::{Json, Leader, ShardCall, shard_call};
 
 impl Engine {
@@ -85,9 +84,6 @@ impl Engine {
             });
         }
         let key = ShardKey::run(run);
-        if let Some(shard) = self.node.shard_at(&key) {
-            machine::require(&shard, ClusterVersion::RUN_CONTROL).await?;
-        }
         let call = RetryIterations {
             run: run.clone(),
             from: from.map(str::to_owned),

@@ -9,7 +9,6 @@ use meson_core::expression::{EvalError, limits};
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ArtifactView, MissingShard, Page, RunSummary};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +19,7 @@ use super::run_filter::{ParsedFilter, RunFilter};
 use crate::catalog::artifacts::ListArtifacts;
 use crate::foundation::boxed;
 use crate::foundation::error::{EngineError, ErrorKind};
-use crate::machine::{self, Reader};
+use crate::machine::Reader;
 use crate::routing::{Leader, ShardCall, shard_call};
 use crate::runs::summary::{RunInfo, STUCK};
 
@@ -80,10 +79,6 @@ impl Engine {
         let limit = self.page_size(limit);
         if filter.condition.is_some() {
             filter.clone().parse(ListRuns::ACTION)?;
-            // Release 0.1 would ignore the condition and return all runs.
-            if let Some(shard) = self.node.shards().first() {
-                machine::require(shard, ClusterVersion::RUN_METADATA).await?;
-            }
         }
         let after = after
             .map(|text| read_cursor(text).ok_or_else(|| invalid_cursor(ListRuns::ACTION, text)))

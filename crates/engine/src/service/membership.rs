@@ -26,7 +26,7 @@ impl Engine {
     /// Returns the id of the cluster. If it has none yet, it gets the proposed one.
     ///
     /// # Errors
-    /// The shard of the cluster is unavailable, or its leader has an earlier release.
+    /// The shard of the cluster is unavailable.
     #[boxed]
     pub async fn cluster_id(&self, proposed: String) -> Result<String, EngineError> {
         ownership::cluster_id(&self.node, Some(proposed))
@@ -130,7 +130,7 @@ impl Engine {
         .await
     }
 
-    /// Returns the region in the configuration of a new member. `None`: it does not answer, or has release 0.3.
+    /// Returns the region in the configuration of a new member. `None`: it does not answer.
     async fn region_of_node(&self, node: NodeId) -> Option<String> {
         // This coordinator connects to the node when its own replica has the new member.
         let mut members = self.node.consensus().members();

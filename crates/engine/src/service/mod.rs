@@ -143,6 +143,7 @@ impl Engine {
         crate::jobs::agreement::start(&jobs, &node);
         crate::jobs::reshape::start(&jobs, &node);
         crate::jobs::copies::start(&jobs, &node);
+        crate::jobs::migration::start(&jobs, &node);
         retention::start(&jobs, &node);
         crate::jobs::former_ids::start(&jobs, &node);
         signals::start(&jobs, &node, node.signals());

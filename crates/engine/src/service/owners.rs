@@ -1,7 +1,6 @@
 //! The settings of owners.
 
 use meson_core::owner::{Owner, Owners};
-use meson_core::version::ClusterVersion;
 
 use super::Engine;
 use crate::catalog::owners::{self, ChangeOwner, OwnerChange};
@@ -48,7 +47,6 @@ impl Engine {
             });
         }
         let key = ShardKey::cluster();
-        self.node.require(ClusterVersion::OWNERS).await?;
         let owner = owner.clone();
         self.node
             .call_and_publish(&key, ChangeOwner { owner, change })

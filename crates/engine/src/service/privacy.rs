@@ -8,7 +8,6 @@ use std::sync::Arc;
 use futures::StreamExt;
 use meson_certs::SealingKey;
 use meson_core::owner::{Owner, Owners};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::Page;
 
 use super::Engine;
@@ -34,7 +33,7 @@ impl Engine {
     #[boxed]
     pub async fn owners_here(&self) -> Result<Owners, EngineError> {
         let key = ShardKey::cluster();
-        if self.node.reads_replicas().await {
+        if self.node.reads_replicas() {
             return self.node.read(&key, ReadOwners {}, "the owners").await;
         }
         match self.node.shard_at(&key) {
@@ -43,33 +42,6 @@ impl Engine {
             }
             _ => self.owners().await,
         }
-    }
-
-    /// Returns the area of the store for new files of an owner. Empty: the common area.
-    ///
-    /// # Errors
-    /// The replica cannot be read.
-    #[boxed]
-    pub async fn area_of(&self, owner: &Owner) -> Result<String, EngineError> {
-        // The previous release only reads the common area.
-        Ok(
-            match !owner.is_default() && self.supports(ClusterVersion::OWNERS).await? {
-                true => owner.key(),
-                false => String::new(),
-            },
-        )
-    }
-
-    /// Returns whether all coordinators know a feature.
-    ///
-    /// # Errors
-    /// The state of this coordinator cannot be read.
-    #[boxed]
-    pub async fn supports(&self, feature: ClusterVersion) -> Result<bool, EngineError> {
-        let Some(shard) = self.node.shard_at(&ShardKey::cluster()) else {
-            return Ok(false);
-        };
-        Ok(stored_version(&shard).await?.is_none_or(|it| it >= feature))
     }
 
     /// Returns an engine that leaves out the data of these owners.

@@ -1,7 +1,6 @@
 //! Shows the nodes that are out of service or under repair.
 
 use meson_consensus::NodeId;
-use meson_core::version::ClusterVersion;
 
 use super::Engine;
 use crate::cluster::bootstrap::RUNBOOK;
@@ -30,20 +29,13 @@ impl Engine {
 
     pub(super) fn repair_problems(&self) -> Vec<String> {
         let (table, topology) = (self.node.peer_table(), self.node.topology());
-        let is_possible = table
-            .version()
-            .is_none_or(|it| it >= ClusterVersion::REPAIR);
         let waiting = table
             .outages()
             .into_iter()
             .map(|(node, Outage { reason, request })| {
                 let next = match request {
                     None => String::new(),
-                    Some(_) if is_possible => format!("; it waits for its repair, see {RUNBOOK}"),
-                    Some(_) => format!(
-                        "; a repair needs cluster version {}, see {RUNBOOK}",
-                        ClusterVersion::REPAIR
-                    ),
+                    Some(_) => format!("; it waits for its repair, see {RUNBOOK}"),
                 };
                 format!("node {node} is out of service: {reason}{next}")
             });

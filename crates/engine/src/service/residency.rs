@@ -3,7 +3,6 @@
 use meson_core::definition::Definition;
 use meson_core::owner::Owner;
 use meson_core::residency::{ConfinedOwners, Residency};
-use meson_core::version::ClusterVersion;
 use meson_protocol::token::DataPlace;
 
 use super::Engine;
@@ -56,7 +55,6 @@ impl Engine {
         {
             return Err(refusal(action, problem));
         }
-        self.node.require(ClusterVersion::RESIDENCY).await?;
         let revision = node
             .call(
                 &ShardKey::cluster(),
@@ -80,7 +78,6 @@ impl Engine {
         if definition.residency.is_anywhere() {
             return Ok(());
         }
-        self.node.require(ClusterVersion::RESIDENCY).await?;
         let run = ids::generate_id(
             &self.node,
             &definition.name,
@@ -108,26 +105,21 @@ impl Engine {
             Box::pin(bundles::keep(node, bundle, None, &anywhere, &claim)).await?;
             return Ok(None);
         }
-        let mut run = None;
-        if node.has_seen_version(ClusterVersion::REGIONAL_DATA).await {
-            let id = ids::generate_id(
-                node,
-                &definition.name,
-                &definition.region,
-                definition.replication,
-            )?;
-            residency::admit(node, &definition, &id).await?;
-            run = Some(id);
-        }
-        Box::pin(bundles::keep(node, bundle, run.as_ref(), regions, &claim)).await?;
+        let run = ids::generate_id(
+            node,
+            &definition.name,
+            &definition.region,
+            definition.replication,
+        )?;
+        residency::admit(node, &definition, &run).await?;
+        Box::pin(bundles::keep(node, bundle, Some(&run), regions, &claim)).await?;
         // If the runs are in the first group, that group is confined.
-        let is_first =
-            run.is_some_and(|it| node.topology().widest().group_with(&ShardKey::run(&it)) == 0);
+        let is_first = node.topology().widest().group_with(&ShardKey::run(&run)) == 0;
         let is_spread = !is_first && bundles::is_shared(node, bundle).await?;
         Ok(is_spread.then(|| {
             format!(
                 "the workflow is confined to {regions}, but all regions have its files from an upload without this residency; \
-                 those copies stay, and changed files are confined; with a client of release 0.4, first set `owner` in the workflow"
+                 those copies stay, and changed files are confined"
             )
         }))
     }

@@ -10,7 +10,6 @@ use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::owner::Owner;
 use meson_core::run::view::{self, IterationPage};
 use meson_core::run::{Input, MAX_TAG_BYTES, MAX_TAGS, Origin, RunState, RunStatus};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
 use tokio::time::Instant;
 
@@ -206,7 +205,7 @@ impl Engine {
     /// Does the same, and also stops its cleanup steps and those of the workflows that it calls.
     ///
     /// # Errors
-    /// See [`cancel`](Self::cancel). It also needs cluster version 4.
+    /// See [`cancel`](Self::cancel).
     #[boxed]
     pub async fn force_cancel(&self, run: &RunId, reason: &str) -> Result<(), EngineError> {
         control::force_cancel(&self.node, run, reason).await
@@ -286,8 +285,6 @@ impl Engine {
         };
         let mut kept = Vec::new();
         for step in reuse {
-            // A leader of an earlier release would ignore them.
-            self.node.require(ClusterVersion::OUTSIDE_READS).await?;
             kept.push(self.find_step(run, step).await?);
         }
         Ok(Some(Input::Retry {

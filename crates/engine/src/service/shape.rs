@@ -7,7 +7,6 @@ use std::time::Duration;
 use meson_consensus::{Members, NodeId};
 use meson_core::definition::Definition;
 use meson_core::ids::RunId;
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterShape, Group, ReshapeOptions, ShapePlan, ShapePool, ShapeView};
 
 use super::Engine;
@@ -35,14 +34,9 @@ impl Engine {
     #[boxed]
     pub async fn shape(&self) -> Result<ShapeView, EngineError> {
         let (topology, members) = self.present_shape().await?;
-        let has_places = self
-            .node
-            .require(ClusterVersion::SHAPED_POOLS)
-            .await
-            .is_ok();
         let places = topology.present_places().with(&self.node.configured());
         Ok(ShapeView {
-            places: has_places.then_some(places.open),
+            places: Some(places.open),
             members: to_shape(members),
             groups: topology.layout.groups().to_vec(),
             change: topology.change.map(|it| it.progress),
@@ -57,8 +51,7 @@ impl Engine {
         Ok((topology, members))
     }
 
-    /// Returns the newest topology that this node can get. A leader with release 0.3 has none, and a missing leader gets a
-    /// better error from the work that follows.
+    /// Returns the newest topology that this node can get. A missing leader gets a better error from the work that follows.
     pub(super) async fn newest_topology(&self) -> Arc<Topology> {
         let _ = tokio::time::timeout(ASK_WITHIN, self.present_shape()).await;
         self.node.topology()
@@ -83,11 +76,6 @@ impl Engine {
         options: ReshapeOptions,
         keeps_places: bool,
     ) -> Result<ShapePlan, EngineError> {
-        if shape.places.is_some() {
-            // A leader with release 0.5 would close each pool that the shape leaves out.
-            let needs = ClusterVersion::SHAPED_POOLS.max(self.node.options().newest_version);
-            self.node.require(needs).await?;
-        }
         let ReshapeOptions {
             dry_run,
             unconfine,

@@ -4,7 +4,6 @@
 //! deletes some that have expired. So the table grows with the rate of sign-ons, but not with time.
 
 use meson_core::units::{Duration, Timestamp};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{Page, TokenView};
 use meson_protocol::token::ClusterSecret;
 use serde::{Deserialize, Serialize};
@@ -54,12 +53,10 @@ impl Engine {
     /// Stores the token of a sign-on. If the token exists, its lifetime starts again.
     ///
     /// # Errors
-    /// The token was revoked, the cluster version is too low, or the shard is unavailable.
+    /// The token was revoked, or the shard is unavailable.
     #[boxed]
     pub async fn store_sign_on(&self, token: TokenRecord) -> Result<TokenView, EngineError> {
         let key = ShardKey::cluster();
-        // The previous release can neither store nor check these tokens.
-        self.node.require(ClusterVersion::SIGN_ON).await?;
         self.node
             .call(&key, PutSignOn(Box::new(token.clone())))
             .await?;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use meson_core::owner::Owner;
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{StoreFreed, StoreUsage};
 
 use super::Engine;
@@ -13,7 +12,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::Delete;
 use crate::jobs::retention::freeing;
-use crate::machine::{Deletion, codec, require};
+use crate::machine::{Deletion, codec};
 use crate::routing::Node;
 
 impl Engine {
@@ -52,9 +51,6 @@ impl Engine {
         owner: &Owner,
     ) -> Result<(), EngineError> {
         let key = ShardKey::artifact(&name, &id);
-        if let Some(shard) = self.node.shard_at(&key) {
-            require(&shard, ClusterVersion::OWNERS).await?;
-        }
         let mut found = self
             .node
             .call(

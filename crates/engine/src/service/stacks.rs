@@ -1,7 +1,6 @@
 //! Heartbeats and stacks of running tasks.
 
 use meson_core::ids::{RunId, TaskId};
-use meson_core::version::ClusterVersion;
 use meson_protocol::heartbeat::{Heartbeat, Instruction, RequestStacks, RunStacks};
 
 use super::Engine;
@@ -23,12 +22,6 @@ impl Engine {
         task: TaskId,
         beat: Heartbeat,
     ) -> Result<Instruction, EngineError> {
-        // Only version 4 has a limit. Before, the leader may not know the call.
-        if beat.max_silence_ms.is_none()
-            && self.node.require(ClusterVersion::HEARTBEATS).await.is_err()
-        {
-            return Ok(Instruction::Continue);
-        }
         let key = ShardKey::run(&task.run);
         self.node.ask(&key, SendHeartbeat { task, beat }).await
     }
@@ -36,14 +29,13 @@ impl Engine {
     /// Returns the recent stacks of the running tasks of a run, and requests the missing ones.
     ///
     /// # Errors
-    /// The run or the step does not exist, an upgrade is not finished, or the run's shard is unavailable.
+    /// The run or the step does not exist, or the run's shard is unavailable.
     #[boxed]
     pub async fn stacks(
         &self,
         run: &RunId,
         request: RequestStacks,
     ) -> Result<RunStacks, EngineError> {
-        self.node.require(ClusterVersion::HEARTBEATS).await?;
         if let Some(step) = &request.step {
             self.find_step(run, step).await?;
         }

@@ -9,7 +9,6 @@ use meson_core::run::SavedFolder;
 use meson_core::run::journal::Request;
 use meson_core::search::{Logged, Score};
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use meson_protocol::calls::{Answer, Exchange};
 use meson_protocol::task::{ExecutorMessage, TrainingState};
 
@@ -86,18 +85,17 @@ impl Engine {
     /// Records the files of a task that ends without a success.
     ///
     /// # Errors
-    /// An upgrade is not finished, or the run's shard is unavailable.
+    /// The run's shard is unavailable.
     #[boxed]
     pub async fn leave_files(&self, task: TaskId, folder: SavedFolder) -> Result<(), EngineError> {
         let key = ShardKey::run(&task.run);
-        self.node.require(ClusterVersion::LEFT_FILES).await?;
         self.node.ask(&key, LeaveFiles { task, folder }).await
     }
 
     /// Commits the folder of a task for the checkpoint with this number, and the score and the epochs of a trial.
     ///
     /// # Errors
-    /// An upgrade is not finished, or the run's shard is unavailable.
+    /// The run's shard is unavailable.
     #[boxed]
     pub async fn save_training(
         &self,
@@ -108,7 +106,6 @@ impl Engine {
         reads: Option<Box<meson_core::run::Reads>>,
     ) -> Result<TrainingState, EngineError> {
         let key = ShardKey::run(&task.run);
-        self.node.require(ClusterVersion::TRAINING).await?;
         self.node
             .ask(
                 &key,

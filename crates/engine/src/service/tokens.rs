@@ -141,7 +141,7 @@ impl Engine {
         }
         let valid = |known: Option<TokenRecord>| check(token, known?, now).ok();
         let known = valid(known.unwrap_or_default());
-        if known.is_none() || !self.node.reads_replicas().await {
+        if known.is_none() || !self.node.reads_replicas() {
             return Ok(known);
         }
         // A replica that lags may have missed the revocation.

@@ -7,7 +7,6 @@ use meson_core::run::judge::{Sights, Site};
 use meson_core::run::outdated::Retry;
 use meson_core::run::preview::{self, Verdicts};
 use meson_core::run::{Input, Questions};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{RetryRun, SubmitRun};
 
 use super::Engine;
@@ -45,14 +44,13 @@ impl Engine {
     /// Returns what a retry would keep and repeat.
     ///
     /// # Errors
-    /// See [`retry`](Self::retry). It also needs cluster version 6.
+    /// See [`retry`](Self::retry).
     #[boxed]
     pub async fn verdicts_of_retry(
         &self,
         run: &RunId,
         retry: &RetryRun,
     ) -> Result<Verdicts, EngineError> {
-        self.node.require(ClusterVersion::OUTSIDE_READS).await?;
         if retry.condition.is_some() {
             let reason = "a retry with `where` judges no results";
             return Err(refusal(reason, "remove `where`"));
@@ -90,7 +88,7 @@ impl Engine {
     /// Returns what a new run would take over from `run`. Nothing is stored.
     ///
     /// # Errors
-    /// See [`submit`](Self::submit). It also needs cluster version 6.
+    /// See [`submit`](Self::submit).
     #[boxed]
     pub async fn verdicts_of_new_run(
         &self,
@@ -98,7 +96,6 @@ impl Engine {
         request: SubmitRun,
         submitter: Submitter,
     ) -> Result<Verdicts, EngineError> {
-        self.node.require(ClusterVersion::OUTSIDE_READS).await?;
         if request.from.as_ref() != Some(run) {
             let reason = format!("the new run does not continue run {run}");
             return Err(refusal(reason, "name that run in `from`"));

@@ -59,10 +59,9 @@ impl Engine {
         self.check_targets(&definition)?;
         let workflow = definition.name.clone();
         let homed = self.give_home(&mut definition).await?;
-        let (bytes, _, plan) = accept(&self.node, definition).await?;
+        let (bytes, _, plan) = accept(&self.node, definition)?;
         let definition = plan.definition();
         let schedule = definition.automation.schedule.as_ref();
-        self.node.require(definition.automation.needs()).await?;
         let owner = self
             .owner_of_deployment(&workflow, &definition.owner, submitter.owner)
             .await?;

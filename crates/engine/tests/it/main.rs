@@ -24,5 +24,4 @@ mod steering;
 mod stream;
 mod time_left;
 mod traces;
-mod upgrade;
 mod world;

@@ -10,7 +10,6 @@ use meson_artifacts::{Digest, StoreConfig, Stores};
 use meson_core::definition::{Cache, Definition, Param, ParamType, Replication, Step};
 use meson_core::expression::Template;
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use meson_engine::{Group, Layout, Topology};
 use meson_protocol::api::SubmitRun;
 use serde_json::json;
@@ -276,41 +275,21 @@ async fn unused_results_expire_through_an_index() {
     const DAY: u64 = 86_400_000;
     let (dir, cluster) = (tempfile::tempdir().unwrap(), cluster());
     let day = Arc::new(AtomicU64::new(1_000));
-    let open = async |version| {
+    let world = World::open_with(dir.path(), &cluster, 1, |options| {
         let day = Arc::clone(&day);
-        let world = World::open_with(dir.path(), &cluster, 1, |options| {
-            options.clock = Arc::new(move || Timestamp(day.load(Ordering::SeqCst) * DAY));
-            options.newest_version = version;
-            options.retention.every = Duration::from_millis(20);
-        });
-        let world = world.await;
-        let has_version = async || world.engine.cluster().version == Some(version.0);
-        until("the cluster version", has_version).await;
-        world
-    };
+        options.clock = Arc::new(move || Timestamp(day.load(Ordering::SeqCst) * DAY));
+        options.retention.every = Duration::from_millis(20);
+    })
+    .await;
     let state = async |world: &World, id: &str| {
         let definition = workflow(id.split_once('-').unwrap().0, cached("fit"));
         first_step(world, request(id, &definition)).await.0
     };
     let count = async |world: &World, table: &str| keys(world, &[table]).await.len();
 
-    let world = open(ClusterVersion::V2).await;
-    for id in ["unused-1", "used-1"] {
+    for id in ["unused-1", "used-1", "new-1"] {
         state(&world, id).await;
     }
-    assert_eq!(
-        count(&world, "entry/result-").await,
-        0,
-        "release 0.2 has no index"
-    );
-    world.close().await;
-
-    let world = open(ClusterVersion::V3).await;
-    until("a complete index", async || {
-        count(&world, "entry/result-index/").await == 1
-    })
-    .await;
-    state(&world, "new-1").await;
     day.fetch_add(50, Ordering::SeqCst);
     assert_eq!(state(&world, "used-2").await, "memoized");
     assert_eq!(count(&world, "entry/result-use/").await, 3);

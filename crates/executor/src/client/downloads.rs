@@ -24,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::client::coordinators::{Coordinators, REQUEST_TIMEOUT, root_cause};
 use crate::client::meter::Direction;
-use crate::client::transfers::{Failed, STORE, TransferRetry, is_unknown_route, time_limit};
+use crate::client::transfers::{Failed, STORE, TransferRetry, time_limit};
 
 /// A download fails if it makes no progress for this time.
 const RETRY_FOR: Duration = Duration::from_secs(300);
@@ -203,8 +203,6 @@ impl Input {
                 .json()
                 .await
                 .map_err(|error| Failed::Now(root_cause(&error))),
-            // Release 0.2 has no pieces.
-            status if is_unknown_route(status) => Ok(InputPieces::default()),
             _ => Err(self.refused(response, retry).await),
         }
     }

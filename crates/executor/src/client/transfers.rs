@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use meson_artifacts::Error;
 use meson_http::silence::{Unanswered, Watch};
-use reqwest::{RequestBuilder, Response, StatusCode};
+use reqwest::{RequestBuilder, Response};
 
 use crate::client::coordinators::{
     Coordinators, LONGEST_PAUSE, REQUEST_TIMEOUT, root_cause, short_body,
@@ -41,8 +41,6 @@ pub(crate) struct TransferRetry<'a> {
     retry: Retry,
     /// Begins with the first failure.
     limit: Duration,
-    /// The number of responses by coordinators of release 0.1, which do not have these routes.
-    unknown_routes: usize,
     store_failures: usize,
     /// Whether the next try may use the store.
     pub(crate) is_direct: bool,
@@ -61,7 +59,6 @@ impl<'a> TransferRetry<'a> {
             digest: digest.to_string(),
             retry: Retry::new(LONGEST_PAUSE),
             limit,
-            unknown_routes: 0,
             store_failures: 0,
             is_direct: coordinators.tries_store(),
         }
@@ -73,10 +70,6 @@ impl<'a> TransferRetry<'a> {
     }
 
     /// Waits before the next try, or returns the error if there is none.
-    ///
-    /// If the cluster was downgraded to release 0.1, no coordinator can take the transfer. The attempt then fails
-    /// soon, so that a coordinator of that release starts it again. Each coordinator must have responded twice,
-    /// because a newer one may be restarting.
     pub(crate) async fn wait(&mut self, failed: Failed) -> Result<(), Error> {
         let failure = match failed {
             Failed::Now(failure) => failure,
@@ -85,22 +78,17 @@ impl<'a> TransferRetry<'a> {
         tracing::debug!(digest = self.digest, failure, "a transfer was interrupted");
         self.coordinators.meter().failed(&failure);
         self.retry.limit(self.limit);
-        if self.unknown_routes < 2 * self.coordinators.count() && self.retry.wait().await {
+        if self.retry.wait().await {
             return Ok(());
         }
         Err(self.error(failure))
     }
 
     /// Handles an error response of a coordinator.
-    pub(crate) async fn refused(&mut self, response: Response) -> Failed {
+    pub(crate) async fn refused(&self, response: Response) -> Failed {
         let status = response.status();
         let failure = format!("{status} {}", short_body(response).await);
-        if !is_unknown_route(status) {
-            return Failed::Finally(self.error(failure));
-        }
-        self.coordinators.skip();
-        self.unknown_routes += 1;
-        Failed::Now(failure)
+        Failed::Finally(self.error(failure))
     }
 
     /// Sends a signed request. The failure does not contain its URL, which gives access to the store.
@@ -139,14 +127,6 @@ impl<'a> TransferRetry<'a> {
             source: failure.into(),
         }
     }
-}
-
-/// Returns whether a coordinator does not have a route, because it runs an earlier release.
-pub(crate) fn is_unknown_route(status: StatusCode) -> bool {
-    matches!(
-        status,
-        StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED
-    )
 }
 
 #[cfg(test)]

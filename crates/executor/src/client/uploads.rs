@@ -10,11 +10,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
-use meson_artifacts::{BlobRef, BlobSink, Digest, Error, PendingUpload};
+use meson_artifacts::{BlobRef, BlobSink, Digest, Error};
 use meson_protocol::task::UploadPlace;
+use reqwest::StatusCode;
 use reqwest::header::CONTENT_LENGTH;
-use reqwest::{Body, StatusCode};
 
 use crate::client::coordinators::{Coordinators, REQUEST_TIMEOUT, root_cause};
 use crate::client::meter::Direction;
@@ -27,13 +26,10 @@ const RETRY_FOR: Duration = Duration::from_secs(90 * 60);
 pub struct Outputs<'a>(pub &'a Coordinators);
 
 /// A blob without pieces, or a piece.
-struct Object<F> {
+struct Object {
     digest: Digest,
-    bytes: u64,
+    content: Bytes,
     is_piece: bool,
-    body: F,
-    /// The error if the receiver finds another digest. `None`: the damage has happened on the way.
-    changed: Option<PathBuf>,
 }
 
 impl Outputs<'_> {
@@ -71,55 +67,37 @@ impl Outputs<'_> {
             .map_err(|error| Failed::Now(root_cause(&error)))
     }
 
-    async fn store(&self, object: Object<impl Fn() -> Body + Sync>) -> Result<(), Error> {
-        let mut retry = TransferRetry::new(self.0, "write", object.digest, RETRY_FOR);
+    async fn store(&self, digest: Digest, content: Bytes, is_piece: bool) -> Result<(), Error> {
+        let object = Object {
+            digest,
+            content,
+            is_piece,
+        };
+        let mut retry = TransferRetry::new(self.0, "write", digest, RETRY_FOR);
         let mut is_first = true;
         while let Err(failed) = self.try_store(&object, &mut is_first, &mut retry).await {
             retry.wait(failed).await?;
         }
-        Ok(())
-    }
-
-    async fn store_bytes(
-        &self,
-        digest: Digest,
-        content: Bytes,
-        is_piece: bool,
-    ) -> Result<(), Error> {
-        let (bytes, body) = (content.len() as u64, || content.clone().into());
-        self.store(Object {
-            digest,
-            bytes,
-            is_piece,
-            body,
-            changed: None,
-        })
-        .await?;
-        self.0.meter().moved(content.len());
+        self.0.meter().moved(object.content.len());
         Ok(())
     }
 
     /// `is_first` is true until a coordinator has returned a place.
     async fn try_store(
         &self,
-        object: &Object<impl Fn() -> Body + Sync>,
+        object: &Object,
         is_first: &mut bool,
         retry: &mut TransferRetry<'_>,
     ) -> Result<(), Failed> {
         let &Object {
-            digest,
-            bytes,
-            is_piece,
-            ..
+            digest, is_piece, ..
         } = object;
+        let bytes = object.content.len() as u64;
         let limit = time_limit(bytes);
         let is_direct = std::mem::replace(&mut retry.is_direct, true);
         if is_direct || *is_first {
             let place = self.place(digest, bytes, is_piece, retry).await?;
             *is_first = false;
-            if is_piece && !place.takes_pieces {
-                return Err(Failed::Finally(Error::NoPieces));
-            }
             if place.is_stored {
                 return Ok(());
             }
@@ -136,22 +114,21 @@ impl Outputs<'_> {
                         request.header(name, value)
                     });
                 return retry
-                    .ask_store(request.body((object.body)()), limit)
+                    .ask_store(request.body(object.content.clone()), limit)
                     .await
                     .map(drop);
             }
         }
         let response = self.0.request(limit, |client, url| {
             let request = client.put(self.url(url, digest)).query(&[("bytes", bytes)]);
-            request.header(CONTENT_LENGTH, bytes).body((object.body)())
+            request
+                .header(CONTENT_LENGTH, bytes)
+                .body(object.content.clone())
         });
         let response = response.await.map_err(Failed::Now)?;
-        match (response.status(), object.changed.clone()) {
-            (status, _) if status.is_success() => Ok(()),
-            (StatusCode::UNPROCESSABLE_ENTITY, Some(path)) => {
-                Err(Failed::Finally(Error::Changed { path }))
-            }
-            (StatusCode::UNPROCESSABLE_ENTITY, None) => {
+        match response.status() {
+            status if status.is_success() => Ok(()),
+            StatusCode::UNPROCESSABLE_ENTITY => {
                 Err(Failed::Now("the data was damaged on its way".to_owned()))
             }
             _ => Err(retry.refused(response).await),
@@ -169,11 +146,11 @@ impl BlobSink for Outputs<'_> {
     }
 
     async fn put(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
-        self.store_bytes(digest, content, false).await
+        self.store(digest, content, false).await
     }
 
     async fn put_piece(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
-        self.store_bytes(digest, content, true).await
+        self.store(digest, content, true).await
     }
 
     async fn put_list(&self, blob: &BlobRef, list: Bytes) -> Result<(), Error> {
@@ -196,24 +173,5 @@ impl BlobSink for Outputs<'_> {
             };
             retry.wait(failed).await?;
         }
-    }
-
-    async fn put_whole(&self, content: &PendingUpload) -> Result<(), Error> {
-        let BlobRef { digest, bytes, .. } = content.blob();
-        let body = || {
-            self.begin(bytes);
-            let meter = self.0.meter().clone();
-            let blocks = content.stream().inspect_ok(move |it| meter.moved(it.len()));
-            Body::wrap_stream(blocks.map_err(std::io::Error::other))
-        };
-        let changed = Some(content.path().to_owned());
-        self.store(Object {
-            digest,
-            bytes,
-            is_piece: false,
-            body,
-            changed,
-        })
-        .await
     }
 }

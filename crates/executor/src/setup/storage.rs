@@ -6,11 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
-use meson_artifacts::{
-    BlobStore, Cache, Digest, DigestLocks, Error, StoreConfig, bundle, create_private,
-};
+use meson_artifacts::{Cache, Digest, DigestLocks, Error, bundle, create_private};
 use meson_protocol::agent_files::{INPUTS, PARTS};
-use meson_protocol::task::StoreLocation;
 use nix::sys::statvfs::statvfs;
 use nix::unistd::Uid;
 
@@ -173,24 +170,6 @@ fn delete_old_bundles(folder: &Path) {
     for (_, file) in bundles.iter().rev().skip(KEPT_BUNDLES) {
         let _ = fs::remove_file(file);
     }
-}
-
-/// Opens the artifact store if the coordinator has sent its address, as release 0.1 does. Returns `None` if the
-/// coordinators provide the artifacts.
-///
-/// # Errors
-/// The store cannot be opened.
-pub fn open_directly(location: &StoreLocation) -> Result<Option<BlobStore>, TaskFailure> {
-    if location.url.is_empty() {
-        return Ok(None);
-    }
-    let config = StoreConfig {
-        url: location.url.clone(),
-        options: location.options.clone(),
-    };
-    BlobStore::open(&config).map(Some).map_err(|error| {
-        TaskFailure::infrastructure(error.to_string()).retryable(error.is_retryable())
-    })
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(

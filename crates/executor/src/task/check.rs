@@ -14,7 +14,9 @@ pub(super) async fn run(
     events: &EventSender,
 ) -> Outcome {
     let Some(key) = payload.name_key.clone() else {
-        return Outcome::failed(TaskFailure::permanent("it needs cluster version 6"));
+        return Outcome::failed(TaskFailure::permanent(
+            "its coordinator has sent no key for names",
+        ));
     };
     events.started(Started::default()).await;
     let paths = check::paths(&payload.spec);

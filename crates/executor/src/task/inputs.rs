@@ -19,7 +19,7 @@ use crate::process::sys::can_protect_folders;
 use crate::runtimes::reuse::Python;
 use crate::setup::python;
 use crate::setup::secrets::Secrets;
-use crate::setup::storage::{SHARED_FROM_BYTES, blocking, now, open_directly};
+use crate::setup::storage::{SHARED_FROM_BYTES, blocking, now};
 use crate::telemetry::metrics::SavedCurves;
 
 /// Each shared input needs an open file, and a mount if the step runs as root.
@@ -71,7 +71,6 @@ pub(super) async fn provide(
     } = attempt;
     let is_beside_store = attempt.context.storage.is_beside_store;
     let inputs = Inputs::new(attempt.coordinators, payload, is_beside_store);
-    let store = open_directly(&payload.store)?;
     let mut provided = Provided::default();
     let all = payload.spec.artifacts();
     for (folder, artifact) in with_folders(attempt, &all) {
@@ -82,14 +81,9 @@ pub(super) async fn provide(
         let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes.0, artifact.directory);
         let blob = blob.map_err(|error| failed(error.to_string()).retryable(false))?;
         let is_kept = attempt.home.is_some_and(|it| it.files.has_input(&folder));
-        let path = match &store {
-            _ if is_kept => Ok(folder.join(name)),
-            Some(store) => {
-                provided
-                    .add(attempt, store, &artifact, &blob, &folder)
-                    .await
-            }
-            None => {
+        let path = match is_kept {
+            true => Ok(folder.join(name)),
+            false => {
                 provided
                     .add(attempt, &inputs, &artifact, &blob, &folder)
                     .await
@@ -98,8 +92,7 @@ pub(super) async fn provide(
         let mut path = match path {
             Ok(path) => path,
             Err(error) => {
-                let is_damaged = store.is_none()
-                    && matches!(error, Error::Mismatch { .. } | Error::NotFound { .. });
+                let is_damaged = matches!(error, Error::Mismatch { .. } | Error::NotFound { .. });
                 let cause = if is_damaged {
                     inputs.find_damage(&blob).await
                 } else {

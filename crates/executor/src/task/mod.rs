@@ -355,9 +355,8 @@ impl Attempt<'_> {
         outcome.result().reads = observing::reads(self, &secrets.masker(), setting, Work::Result)
             .await
             .map(Box::new);
-        // Only a coordinator of release 0.4 sends `files`. It ignores the record.
         if let Outcome::Completed(result) = &mut outcome
-            && (self.payload.spec.files.is_some() || self.is_doubtful.load(Ordering::Relaxed))
+            && self.is_doubtful.load(Ordering::Relaxed)
         {
             result
                 .outputs

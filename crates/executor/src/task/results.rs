@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use meson_artifacts::{BlobRef, Error, Linkable, PendingUpload, Wanted, send};
+use meson_artifacts::{BlobRef, Error, Linkable, Wanted, send};
 use meson_core::expression::ArtifactRef;
 use meson_core::units::Bytes;
 use nix::unistd::Uid;
@@ -14,7 +14,7 @@ use crate::attempt::layout::Layout;
 use crate::client::downloads::scope;
 use crate::client::uploads::Outputs;
 use crate::failure::TaskFailure;
-use crate::setup::storage::{SHARED_FROM_BYTES, now, open_directly};
+use crate::setup::storage::{SHARED_FROM_BYTES, now};
 
 /// The stored files of an attempt.
 pub(super) struct Results<'a> {
@@ -40,16 +40,7 @@ impl<'a> Results<'a> {
         name: &str,
         path: &Path,
     ) -> Result<ArtifactRef, TaskFailure> {
-        let stored = match open_directly(&self.attempt.payload.store)? {
-            Some(store) => {
-                let put = async {
-                    let content = PendingUpload::read(path, self.layout.links()).await?;
-                    store.put(&content).await.map(|()| content.blob())
-                };
-                put.await
-            }
-            None => self.upload(name, path).await,
-        };
+        let stored = self.upload(name, path).await;
         self.attempt.coordinators.meter().finish();
         let blob = stored.map_err(|error: Error| {
             let message = format!("cannot store artifact {name}: {error}");

@@ -97,8 +97,6 @@ async fn upload(
     request.left = Some(stored.map_err(|it| it.0.message)?.digest);
     match tell(attempt.coordinators, &request).await?.has_left_files {
         true => Ok(()),
-        false => {
-            Err("the run has given up the attempt, or its coordinator has release 0.4".to_owned())
-        }
+        false => Err("the run has given up the attempt".to_owned()),
     }
 }

@@ -247,7 +247,7 @@ impl Metrics {
         let sent = coordinators.request(SEND_WITHIN, |client, url| {
             client.put(format!("{url}{path}")).body(body.clone())
         });
-        // A coordinator of release 0.2 refuses it.
+        // A refused summary is not sent again.
         self.values.has_changed = sent.await.is_err();
         body.len()
     }

@@ -164,16 +164,16 @@ async fn large_files_of_successful_steps_are_deleted() {
 }
 
 #[tokio::test]
-async fn large_output_reaches_release_0_2_after_an_expired_signature() {
+async fn output_is_stored_after_an_expired_signature() {
     let agent = Agent::start().await;
     let coordinator = Coordinator::start().await;
     coordinator.state().expired = Some(0);
-    let mut first = coordinator.shell("r-1.a.1", "seq 1500000 > $MESON_ARTIFACT_LINES");
+    let mut first = coordinator.shell("r-1.a.1", "seq 1000000 > $MESON_ARTIFACT_LINES");
     first.spec.produces = vec![produces("lines")];
     let made = agent.succeed(&first).await.outputs;
     assert_eq!(coordinator.state().expired, Some(3));
     // Another owner has another cache.
-    let mut second = shell("r-1.b.1", "seq 1500000 | cmp - $MESON_INPUT_LINES");
+    let mut second = shell("r-1.b.1", "seq 1000000 | cmp - $MESON_INPUT_LINES");
     (second.coordinators, second.spec.inputs) = (first.coordinators, made);
     second.spec.owner = "other".into();
     coordinator.state().cut_after = Some(1000);

@@ -250,7 +250,13 @@ mod tests {
 
     #[test]
     fn child_of_a_graph_waits_for_its_edges_only() {
-        assert!(Workload::only("lanes").has_graphs());
+        let lanes = Workload::only("lanes");
+        assert!(
+            lanes
+                .nodes
+                .iter()
+                .any(|it| matches!(it.kind, NodeKind::Graph(_)))
+        );
         let done: &[(&str, &[u32], u64)] = &[("read", &[], 2), ("ask", &[], 8)];
         assert!(late("lanes", done, ("plot", &[], 1)));
         assert!(!late("lanes", done, ("plot", &[], 3)));

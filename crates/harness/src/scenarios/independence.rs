@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use futures::future::join_all;
 use meson_core::definition::Replication;
-use meson_core::version::ClusterVersion;
-use meson_protocol::api::ClusterView;
 use tokio::time::Instant;
 
 use super::stage::Stage;
 use crate::history::What;
 use crate::load::{Project, Terminal, Work};
 use crate::settings::Settings;
-use crate::waiting::{Overdue, repeat};
+use crate::waiting::Overdue;
 
 /// The check of one fault.
 pub(super) struct Independence {
@@ -48,8 +46,8 @@ impl Independence {
             );
             return Ok(None);
         }
-        if let Some(obstacle) = obstacle(stage).await? {
-            skip(stage, obstacle);
+        if let Some(obstacle) = Project::obstacle(stage.cluster.bin()).await {
+            skip(stage, obstacle.to_owned());
             return Ok(None);
         }
         let project = |side: &str, region: &str| {
@@ -184,34 +182,6 @@ fn open_terminal<'a>(stage: &Stage, project: &'a Project, nodes: &[u64]) -> Term
         urls: Vec::from_iter(nodes.iter().filter_map(|it| urls.get(it).cloned())).join(","),
         deadline: Instant::now() + Duration::from_millis(stage.settings.end_ms),
     }
-}
-
-/// Returns why this machine or this cluster cannot run the project during a fault.
-async fn obstacle(stage: &Stage) -> Result<Option<String>> {
-    let mut urls = stage.submitter.directory.nodes.values();
-    let url = format!(
-        "{}/v1/cluster",
-        urls.next().context("the cluster has no nodes")?
-    );
-    let ask = async || {
-        let answer = stage.submitter.http.get(&url).await;
-        let view = answer.and_then(|it| it.json::<ClusterView>());
-        view.and_then(|it| it.version)
-            .context("cannot read the cluster version")
-    };
-    let deadline = Instant::now() + Duration::from_millis(stage.settings.recover_ms);
-    let (version, needed) = (
-        repeat(deadline, ask).await?,
-        ClusterVersion::REGIONAL_DATA.0,
-    );
-    if version < needed {
-        return Ok(Some(format!(
-            "the cluster has version {version}, but regions work alone from version {needed}"
-        )));
-    }
-    Ok(Project::obstacle(stage.cluster.bin())
-        .await
-        .map(str::to_owned))
 }
 
 fn nodes_of(stage: &Stage, region: &str) -> Vec<u64> {

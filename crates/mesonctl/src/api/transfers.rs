@@ -193,42 +193,26 @@ impl BlobSink for Files<'_> {
                 .query(&[("bytes", bytes)])
                 .timeout(self.client.timeout())
         };
-        let place = match self
+        let response = self
             .client
-            .transfer(Method::POST, &path, self.client.timeout(), request)
+            .transfer(Method::POST, &path, self.client.timeout(), request);
+        let place: UploadPlace = response
             .await
-        {
-            Ok(response) => response.json().await.unwrap_or_default(),
-            // The whole upload reports the error, unless the coordinator only lacks this route.
-            Err(Failure::Input(_)) => UploadPlace::default(),
-            Err(failure) => return Err(failed(failure)),
-        };
-        match place {
-            UploadPlace {
-                takes_pieces: false,
-                ..
-            } => Err(Error::NoPieces),
-            UploadPlace {
-                is_stored: false, ..
-            } => self.put(digest, content).await,
-            UploadPlace { .. } => {
-                self.moved(bytes);
-                Ok(())
-            }
+            .map_err(failed)?
+            .json()
+            .await
+            .unwrap_or_default();
+        if !place.is_stored {
+            return self.put(digest, content).await;
         }
+        self.moved(bytes);
+        Ok(())
     }
 
     async fn put_list(&self, blob: &BlobRef, list: Bytes) -> Result<(), Error> {
         let path = format!("/v1/files/{}/pieces", blob.digest);
         // The coordinator may have to read all pieces.
         self.put_body(&path, blob.bytes, || list.clone().into())
-            .await
-    }
-
-    async fn put_whole(&self, content: &PendingUpload) -> Result<(), Error> {
-        let blob = content.blob();
-        let path = format!("/v1/files/{}", blob.digest);
-        self.put_body(&path, blob.bytes, || Body::wrap_stream(content.stream()))
             .await
     }
 }

@@ -225,7 +225,7 @@ async fn refusal(
         id: store.blobs.id().await?,
         has_marker: store.blobs.is_marked().await?,
         had_marker: claim.has_marked(store),
-        version: Some(ClusterVersion::NEWEST),
+        has_state: true,
         others: others.map(|_| Sight::Unknown).collect(),
     };
     let verdict = findings.judge();

@@ -49,23 +49,23 @@ pub struct SubmitRun {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pause_before: Vec<String>,
     /// An ended run of the same workflow and owner. The new run takes over the results of its unchanged steps, and the
-    /// checkpoints of unfinished ones. Needs cluster version 4.
+    /// checkpoints of unfinished ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<RunId>,
     /// With `from`: take a checkpoint even if the inputs of its step have changed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_checkpoints: bool,
-    /// With `from`: steps that run again in any case. Needs cluster version 5.
+    /// With `from`: steps that run again in any case.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repeat: Vec<String>,
-    /// With `from`: steps whose results or checkpoints are taken in spite of changes. Needs cluster version 5.
+    /// With `from`: steps whose results or checkpoints are taken in spite of changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reuse: Vec<String>,
     /// What `from` compares, by `FILE:FUNCTION` or `WORKFLOW/STEP`. A function without an entry depends on each module that it opens.
     /// Ignored above 64 KiB.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub code: BTreeMap<String, StepCode>,
-    /// With `mesond dev`: the steps get the environment variables of this run. Needs cluster version 6.
+    /// With `mesond dev`: the steps get the environment variables of this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variables_of: Option<RunId>,
 }
@@ -174,12 +174,12 @@ pub struct RetryRun {
     /// true run again. `None`: all that did not succeed.
     #[serde(default, rename = "where", skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
-    /// Steps whose results stay in spite of changes. Needs cluster version 6.
+    /// Steps whose results stay in spite of changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reuse: Vec<String>,
 }
 
-/// `POST /v1/runs/{id}/verdicts`: the dry run of a retry, or of a run that continues this one. Needs cluster version 6.
+/// `POST /v1/runs/{id}/verdicts`: the dry run of a retry, or of a run that continues this one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AskVerdicts {

@@ -20,7 +20,7 @@ pub struct ClusterShape {
     /// All groups, with the existing ones first and in their order. Empty: they stay as they are.
     #[serde(default)]
     pub groups: Vec<Group>,
-    /// All pools and stores. Needs cluster version 5. With or without it, those of a region are retired with its last member.
+    /// All pools and stores. With or without it, those of a region are retired with its last member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub places: Option<ShapePlaces>,
 }

@@ -61,7 +61,7 @@ pub struct StartRun {
     /// Steps before which the run pauses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pause_before: Vec<String>,
-    /// With `mesond dev`: the steps get the environment variables of this run. Needs cluster version 6.
+    /// With `mesond dev`: the steps get the environment variables of this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variables_of: Option<RunId>,
 }

@@ -26,7 +26,6 @@ use crate::combinations::{dynamic, referee, source};
 use crate::sim::steps::is_puppet;
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    users.until_version(ClusterVersion::V4).await;
     // A run that ends under a wrong clock expires hours too early or too late.
     let means = Means {
         is_real: false,

@@ -25,7 +25,6 @@ use crate::definition::{Automation, NotifyOn};
 use crate::ids::{RunId, TaskId};
 use crate::run::{RunHeader, RunState};
 use crate::units::Timestamp;
-use crate::version::ClusterVersion;
 
 /// Maximum number of approvals that one run announces. A loop may have thousands of them.
 const MAX_APPROVALS: usize = 100;
@@ -59,9 +58,7 @@ pub fn is_watched(header: &RunHeader, automation: &Automation) -> bool {
 }
 
 pub(super) fn decide(d: &mut Draft<'_>, id: &RunId, request: Request) -> Result<(), Error> {
-    // Release 0.1 has no notifications.
-    let run = d.state.store.run(id)?;
-    let Some(run) = run.filter(|_| d.state.version >= ClusterVersion::AUTOMATION) else {
+    let Some(run) = d.state.store.run(id)? else {
         return Ok(());
     };
     let watched = match (request, d.get::<WatchedRun>(id.as_str())?) {

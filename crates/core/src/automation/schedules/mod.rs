@@ -17,7 +17,6 @@ use super::workflows::WorkflowEntry;
 use super::{Error, Kind, Question, Subject};
 use crate::schedule::{Overlap, Timetable};
 use crate::units::{Duration, Timestamp};
-use crate::version::ClusterVersion;
 
 /// The value of `started_by` for runs of a schedule.
 pub const BY_SCHEDULE: &str = "schedule";
@@ -87,9 +86,6 @@ pub(super) fn advance(
             by: BY_SCHEDULE.to_owned(),
             occasion: Occasion::Schedule { time, replaces },
         }));
-        if d.state.version < ClusterVersion::ORDERED_AUTOMATION {
-            progress.cover_moved_time(timetable);
-        }
     }
     for backfill in backfills.iter_mut() {
         backfill.running.retain(is_active);

@@ -58,16 +58,6 @@ impl Progress {
             self.until = next;
         }
     }
-
-    /// Makes release 0.2 pass over its time for the run that was just started. It lacks
-    /// [`pass_moved_time`](Self::pass_moved_time).
-    pub fn cover_moved_time(&mut self, timetable: &Timetable) {
-        let end = self.until.after(MAX_MOVE);
-        let is_alone = timetable.next(self.until).is_some_and(|next| next > end);
-        if self.last == Some(self.until) && is_alone && matches!(timetable, Timetable::Cron(..)) {
-            self.until = end;
-        }
-    }
 }
 
 /// Why no run was started for a nominal time.

@@ -15,7 +15,6 @@ use super::state::Draft;
 use super::{Entry, Error, Kind};
 use crate::owner::{Audience, Owner};
 use crate::units::{Duration, Timestamp};
-use crate::version::ClusterVersion;
 
 /// Signals are deleted after this time.
 const KEPT: Duration = Duration::from_secs(7 * 86_400);
@@ -75,7 +74,7 @@ impl Entry for OwnedSignal {
     const TABLE: &'static str = "signal-of/";
 }
 
-/// The highest number of a signal in this shard. Its name is empty. Needs cluster version 3.
+/// The highest number of a signal in this shard. Its name is empty.
 #[derive(Serialize, Deserialize)]
 pub struct Newest(pub u64);
 
@@ -115,10 +114,7 @@ fn by_number(name: &str, owner: &Owner) -> String {
 }
 
 /// Stores a signal, and returns its number.
-pub(super) fn send(d: &mut Draft<'_>, name: &str, mut signal: Signal) -> Result<u64, Error> {
-    if d.state.version < ClusterVersion::OWNERS {
-        (signal.owner, signal.audience) = (None, Audience::default());
-    }
+pub(super) fn send(d: &mut Draft<'_>, name: &str, signal: Signal) -> Result<u64, Error> {
     let shared_id = format!("{name}/{}", signal.id);
     if let Some(SignalId(number)) = d.get(&shared_id)? {
         return Ok(number);
@@ -129,11 +125,9 @@ pub(super) fn send(d: &mut Draft<'_>, name: &str, mut signal: Signal) -> Result<
         return Ok(number);
     }
     let mut list = d.get::<SignalList>(name)?.unwrap_or_default();
-    let mut number = d.now.0.max(list.newest + 1);
-    if d.state.version >= ClusterVersion::ORDERED_AUTOMATION {
-        number = number.max(d.get("")?.map_or(0, |Newest(newest)| newest + 1));
-        d.put("", &Newest(number))?;
-    }
+    let after_all = d.get("")?.map_or(0, |Newest(newest)| newest + 1);
+    let number = d.now.0.max(list.newest + 1).max(after_all);
+    d.put("", &Newest(number))?;
     if let Some(oldest) = replaced(d, name, &list, signal.owner.as_ref())? {
         delete(d, name, &mut list, oldest)?;
     }

@@ -13,7 +13,6 @@ use crate::automation::{Entry, Error, Kind, Question};
 use crate::owner::{Owner, Owners};
 use crate::run::MAX_TAG_BYTES;
 use crate::trigger::{CAUSE, DEPTH, Trigger};
-use crate::version::ClusterVersion;
 
 /// An event that matches a trigger. The name is the workflow, and the shard and number of the news.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,8 +115,7 @@ pub(in crate::automation) fn conclude(
     let object = cause.object();
     let depth = facts.source.and_then(|it| it.depth).unwrap_or(0);
     // The next run is refused. Its failure must not continue the circle.
-    let refused_runs = u32::from(d.state.version >= ClusterVersion::REFUSED_RUNS);
-    if depth >= MAX_DEPTH + refused_runs {
+    if depth > MAX_DEPTH {
         return outbox::report(d, workflow_of(name), Some(outbox::circle(&object)));
     }
     let mut tags = BTreeMap::from([(CAUSE.to_owned(), object)]);

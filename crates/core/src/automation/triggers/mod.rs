@@ -39,7 +39,7 @@ pub struct Subscription {
     pub trigger: Trigger,
     /// When it began. It counts only for shards without a position, because clocks can differ.
     pub since: Timestamp,
-    /// The last earlier events. Needs cluster version 3. Lacks shards that were unreachable.
+    /// The last earlier events. Lacks shards that were unreachable.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub positions: Positions,
 }

@@ -8,7 +8,6 @@ use crate::automation::state::Draft;
 use crate::automation::triggers::{self, Positions};
 use crate::definition::Definition;
 use crate::owner::Owner;
-use crate::version::ClusterVersion;
 
 /// Maximum number of versions of a workflow. A new one replaces the oldest.
 const MAX_VERSIONS: usize = 500;
@@ -62,7 +61,7 @@ pub(super) fn deploy(
     if workflow.version == number {
         return Ok(deployed);
     }
-    if workflow.version > 0 && d.state.version >= ClusterVersion::OWNERS {
+    if workflow.version > 0 {
         if definition.owner.is_default() && owner != workflow.owner {
             return Err(Error::Refused {
                 action: "deploy the workflow",

@@ -30,7 +30,6 @@ pub struct WorkflowEntry {
     /// Why the last run could not be started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// Needs cluster version 3.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_places: Vec<FormerPlace>,
 }

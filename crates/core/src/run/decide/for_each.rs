@@ -190,7 +190,7 @@ impl Transition<'_> {
             });
         }
         let unfinished = progress.next < rules.total && !rules.has_stopped(&progress);
-        // A record, so that a leader of release 0.4 also continues the loop.
+        // A record, so that the next leader also continues the loop.
         more |= unfinished && self.waits_for_cleanup(&instance);
         if more && (proceeding || !has_todo) {
             return self.set_todo(instance);

@@ -152,11 +152,7 @@ impl Transition<'_> {
 
     /// Stores the missing parts. Returns false if some are left for the next transition.
     fn store_lists(&mut self, instance: &Instance, lists: Lists) -> bool {
-        let instance = if self.records.shares_lists() {
-            self.plan.lists_of(instance)
-        } else {
-            instance.clone()
-        };
+        let instance = self.plan.lists_of(instance);
         let Lists { index, chunks } = lists;
         let is_index = |stored: &Record| matches!(stored, Record::ItemsIndex(it) if *it == index);
         if !self.is_stored(&instance, 0, is_index) {

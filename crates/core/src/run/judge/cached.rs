@@ -14,7 +14,7 @@ use crate::run::record::RunHeader;
 use crate::run::result::{differing, digest};
 use crate::run::reuse::content_of;
 
-/// What a cached result depends on besides its key. Needs cluster version 5.
+/// What a cached result depends on besides its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
     /// The reference keeps this bundle, so that later runs can compare their files with it.
@@ -66,16 +66,6 @@ impl Cached {
             parameters: self.parameters(&reads, None),
             reads,
         }
-    }
-
-    /// Returns whether a result may be stored without its provenance, as cluster versions before 5 require.
-    #[must_use]
-    pub fn is_within_key(&self, provenance: &Provenance) -> bool {
-        let Provenance { reads, .. } = provenance;
-        let is_covered = |path: &str| self.header.bundle.is_none() || self.files.contains(path);
-        reads.shell.is_empty()
-            && provenance.parameters.is_empty()
-            && reads.files.iter().all(is_covered)
     }
 
     fn parameters(&self, reads: &Reads, key: Option<&NameKey>) -> BTreeMap<String, String> {

@@ -6,7 +6,6 @@ use meson_core::definition::NotifyOn;
 use meson_core::ids::RunId;
 use meson_core::run::{RunHeader, RunState, RunStatus};
 use meson_core::units::Duration;
-use meson_core::version::ClusterVersion;
 
 use super::shard::{START, Shard};
 use crate::flow::step;
@@ -17,7 +16,7 @@ fn id() -> RunId {
 
 /// Returns a shard with a run whose deadline is in one second.
 fn watching(on: &[NotifyOn]) -> Shard {
-    let mut shard = Shard::new(ClusterVersion::V3);
+    let mut shard = Shard::new();
     let mut header = RunHeader::new(id(), &step("a").define(), "", BTreeMap::new(), START);
     header.due_at = Some(START.after(Duration(1_000)));
     let run = RunFacts {

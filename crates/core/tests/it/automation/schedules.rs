@@ -3,7 +3,6 @@ use meson_core::automation::workflows::WorkflowChange;
 use meson_core::definition::Automation;
 use meson_core::schedule::{Overlap, Schedule, Times, Timetable};
 use meson_core::units::{Duration, Timestamp};
-use meson_core::version::ClusterVersion;
 use proptest::prelude::*;
 
 use super::shard::{START, Shard};
@@ -31,7 +30,7 @@ fn every(seconds: u64, overlap: Overlap) -> Automation {
 
 #[test]
 fn deployment_remembers_where_earlier_runs_are() {
-    let mut shard = Shard::new(ClusterVersion::V3);
+    let mut shard = Shard::new();
     for region in ["eu", "us", "eu", "us"] {
         shard.now = shard.now.after(SECOND);
         shard.decide(shard.deployment("w", "", every(60, Overlap::Skip), region));
@@ -56,7 +55,7 @@ fn started(shard: &Shard) -> Vec<u64> {
 #[test]
 fn latest_time_of_an_outage_follows_the_late_run() {
     for outage in [35, 65, 3_605] {
-        let mut shard = Shard::new(ClusterVersion::NEWEST);
+        let mut shard = Shard::new();
         shard.deploy("w", "", every(10, Overlap::Skip));
         shard.is_region_lost = true;
         shard.wait(Duration::from_secs(outage));
@@ -78,7 +77,7 @@ fn latest_time_of_an_outage_follows_the_late_run() {
 #[test]
 fn latest_of_many_missed_times_runs() {
     for overlap in [Overlap::Skip, Overlap::Cancel] {
-        let mut shard = Shard::new(ClusterVersion::NEWEST);
+        let mut shard = Shard::new();
         shard.deploy("w", "", every(1, overlap));
         shard.now = shard.now.after(Duration::from_secs(500));
         shard.restart(false);
@@ -95,48 +94,35 @@ fn releases_with_other_zone_rules_start_one_run_a_day() {
         timezone: zone.to_owned(),
     };
     let (early, late) = (at_six("Etc/GMT+7"), at_six("Etc/GMT+8"));
-    // Whether the first and the second leader are of release 0.2.
-    for is_old in [[false, false], [false, true], [true, false]] {
-        let mut progress = Progress {
-            until: START,
-            ..Progress::default()
-        };
-        let mut started = Vec::new();
-        for (times, hour, is_old) in [
-            (&early, 13, is_old[0]),
-            (&late, 14, is_old[1]),
-            (&late, 38, false),
-        ] {
-            let (timetable, now) = (
-                Timetable::new(times).unwrap(),
-                START.after(Duration::from_secs(hour * 3_600)),
-            );
-            if !is_old {
-                progress.pass_moved_time(&timetable);
-            }
-            let due = schedule(times.clone(), Overlap::Allow).decide(
-                &timetable,
-                &mut progress,
-                now,
-                0,
-                false,
-            );
-            started.extend(due.start.iter().map(|time| time.since(START).0 / 3_600_000));
-            if !is_old && times == &early {
-                progress.cover_moved_time(&timetable);
-            }
-        }
-        assert_eq!(started, [13, 38], "{is_old:?}");
+    let mut progress = Progress {
+        until: START,
+        ..Progress::default()
+    };
+    let mut started = Vec::new();
+    for (times, hour) in [(&early, 13), (&late, 14), (&late, 38)] {
+        let (timetable, now) = (
+            Timetable::new(times).unwrap(),
+            START.after(Duration::from_secs(hour * 3_600)),
+        );
+        progress.pass_moved_time(&timetable);
+        let due = schedule(times.clone(), Overlap::Allow).decide(
+            &timetable,
+            &mut progress,
+            now,
+            0,
+            false,
+        );
+        started.extend(due.start.iter().map(|time| time.since(START).0 / 3_600_000));
     }
+    assert_eq!(started, [13, 38]);
 }
 
 proptest! {
     #[test]
     fn queue_and_backfill_keep_their_limits_across_restarts(
-        version in 2..=3_u32,
         actions in prop::collection::vec(0..12_u8, 0..200),
     ) {
-        let mut shard = Shard::new(ClusterVersion(version));
+        let mut shard = Shard::new();
         shard.deploy("w", "", every(5, Overlap::Queue));
         let from = START.before(Duration::from_secs(45));
         shard.change("w", WorkflowChange::Backfill { from, to: START, max_parallel: 2 });

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use meson_core::automation::news::{News, NewsEvent, NewsPage};
 use meson_core::automation::notifications::PreviousEnd;
-use meson_core::automation::outbox::{Occasion, Starts};
+use meson_core::automation::outbox::Occasion;
 use meson_core::automation::signals::Signal;
 use meson_core::automation::triggers::{EventFacts, Positions};
 use meson_core::automation::workflows::{Deployment, Request, WorkflowChange, WorkflowEntry};
@@ -17,7 +17,6 @@ use meson_core::ids::RunId;
 use meson_core::owner::Owners;
 use meson_core::run::{RunState, codec};
 use meson_core::units::{Duration, Timestamp};
-use meson_core::version::ClusterVersion;
 
 use crate::flow::step;
 
@@ -54,7 +53,6 @@ pub(super) struct Shard {
     pub(super) stored: Stored,
     pub(super) news: Vec<News>,
     pub(super) now: Timestamp,
-    pub(super) version: ClusterVersion,
     pub(super) owners: Owners,
     /// The started runs by workflow and id, and whether they are active.
     pub(super) started: BTreeMap<(String, String), bool>,
@@ -69,12 +67,11 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    pub(super) fn new(version: ClusterVersion) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             stored: Stored::default(),
             news: Vec::new(),
             now: START,
-            version,
             owners: Owners::default(),
             started: BTreeMap::new(),
             notified: Vec::new(),
@@ -95,7 +92,6 @@ impl Shard {
             store: &self.stored,
             pending: &Changes::new(),
             now: self.now,
-            version: self.version,
             shards: 1,
             timing: Timing {
                 check_holders: Duration::from_secs(10),
@@ -104,7 +100,6 @@ impl Shard {
         };
         let decision = decide(&state, input)?;
         for (key, value) in decision.changes {
-            assert!(self.version >= ClusterVersion::V3 || !key.starts_with(Starts::TABLE));
             match value {
                 Some(value) => self.stored.entries.insert(key, value),
                 None => self.stored.entries.remove(&key),
@@ -256,11 +251,7 @@ impl Shard {
     }
 
     fn positions(&self) -> Positions {
-        let position = (0, self.news.len() as u64);
-        (self.version >= ClusterVersion::V3)
-            .then_some(position)
-            .into_iter()
-            .collect()
+        [(0, self.news.len() as u64)].into()
     }
 
     pub(super) fn deployment(
@@ -300,12 +291,23 @@ impl Shard {
 
     /// Returns the number of the signal.
     pub(super) fn signal(&mut self, owner: &str, id: &str) -> u64 {
-        let signal = Signal {
+        self.send(Signal {
             id: id.to_owned(),
             owner: Some(owner.into()),
             audience: self.owners.audience(&owner.into()),
             ..Signal::default()
-        };
+        })
+    }
+
+    /// Stores a signal as cluster version 2 has done, without an owner.
+    pub(super) fn old_signal(&mut self, id: &str) -> u64 {
+        self.send(Signal {
+            id: id.to_owned(),
+            ..Signal::default()
+        })
+    }
+
+    fn send(&mut self, signal: Signal) -> u64 {
         match self.decide(Input::Signal("go".to_owned(), signal)) {
             Reply::Signal(number) => number,
             other => panic!("{other:?}"),

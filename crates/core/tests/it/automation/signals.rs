@@ -1,7 +1,6 @@
 use meson_core::automation::signals::entry_name;
 use meson_core::automation::{Input, Reply};
 use meson_core::units::Duration;
-use meson_core::version::ClusterVersion;
 
 use super::shard::Shard;
 
@@ -14,7 +13,7 @@ fn has(shard: &Shard, number: u64) -> bool {
 
 #[test]
 fn owner_cannot_take_the_id_or_the_place_of_another() {
-    let mut shard = Shard::new(ClusterVersion::V3);
+    let mut shard = Shard::new();
     let foreign = shard.signal("ads", "0");
     let own = shard.signal("ml", "0");
     assert_ne!(own, foreign);
@@ -29,18 +28,16 @@ fn owner_cannot_take_the_id_or_the_place_of_another() {
 
 #[test]
 fn signal_is_not_repeated_across_the_upgrade() {
-    let mut shard = Shard::new(ClusterVersion::V2);
-    let number = shard.signal("ml", "a");
-    shard.version = ClusterVersion::V3;
+    let mut shard = Shard::new();
+    let number = shard.old_signal("a");
     assert_eq!(shard.signal("ml", "a"), number);
     assert_eq!(shard.news.len(), 1);
 }
 
 #[test]
 fn signals_leave_nothing_behind_after_a_week() {
-    let mut shard = Shard::new(ClusterVersion::V2);
-    let first = shard.signal("ml", "old");
-    shard.version = ClusterVersion::V3;
+    let mut shard = Shard::new();
+    let first = shard.old_signal("old");
     for id in 0..20 {
         shard.signal(["ml", "ads"][id % 2], &id.to_string());
     }
@@ -58,7 +55,7 @@ fn signals_leave_nothing_behind_after_a_week() {
 
 #[test]
 fn signal_after_a_position_has_a_higher_number_with_any_clock() {
-    let mut shard = Shard::new(ClusterVersion::V3);
+    let mut shard = Shard::new();
     for id in ["a", "b"] {
         let Reply::Signal(position) = shard.decide(Input::NewestSignal) else {
             panic!("no position");

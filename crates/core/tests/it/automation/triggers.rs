@@ -5,7 +5,6 @@ use meson_core::definition::Automation;
 use meson_core::owner::OwnerSettings;
 use meson_core::trigger::{EndState, Trigger};
 use meson_core::units::Duration;
-use meson_core::version::ClusterVersion;
 use proptest::prelude::*;
 
 use super::shard::Shard;
@@ -52,7 +51,7 @@ fn after_train() -> Automation {
 
 #[test]
 fn artifact_crosses_owners_only_if_both_name_the_other() {
-    let mut shard = Shard::new(ClusterVersion::V3);
+    let mut shard = Shard::new();
     let shared = Trigger::SharedArtifact {
         name: "model".to_owned(),
         owner: "ml".into(),
@@ -75,7 +74,7 @@ fn artifact_crosses_owners_only_if_both_name_the_other() {
 
 #[test]
 fn workflow_can_watch_one_name_of_several_owners() {
-    let mut shard = Shard::new(ClusterVersion::V3);
+    let mut shard = Shard::new();
     let of = |owner: &str| Trigger::SharedArtifact {
         name: "model".to_owned(),
         owner: owner.into(),
@@ -95,7 +94,7 @@ fn workflow_can_watch_one_name_of_several_owners() {
 #[test]
 fn closed_owner_neither_gives_nor_gets_events() {
     for closed in ["ml", "ads"] {
-        let mut shard = Shard::new(ClusterVersion::V3);
+        let mut shard = Shard::new();
         shard.deploy("next", "ads", after_train());
         shard.deploy("listen", "ads", on(Trigger::Signal("go".to_owned())));
         let mut round = |id: &str, is_closed: bool, shares_with: &[&str]| {
@@ -114,7 +113,7 @@ fn closed_owner_neither_gives_nor_gets_events() {
 
 #[test]
 fn long_chain_of_triggers_ends_with_a_problem() {
-    let mut shard = Shard::new(ClusterVersion::V3);
+    let mut shard = Shard::new();
     shard.deploy("next", "", after_train());
     shard.announce(trained(), "", Some(MAX_DEPTH - 1));
     shard.announce(trained(), "", Some(MAX_DEPTH));
@@ -124,7 +123,7 @@ fn long_chain_of_triggers_ends_with_a_problem() {
 
 #[test]
 fn late_deployment_does_not_take_a_workflow_from_its_owner() {
-    let mut shard = Shard::new(ClusterVersion::V3);
+    let mut shard = Shard::new();
     let late = shard.deployment("w", "ads", after_train(), "");
     shard.deploy("w", "ml", Automation::default());
     let error = shard.try_decide(late).unwrap_err();
@@ -135,10 +134,9 @@ fn late_deployment_does_not_take_a_workflow_from_its_owner() {
 proptest! {
     #[test]
     fn each_signal_outside_of_pauses_starts_one_run(
-        version in 2..=3_u32,
         actions in prop::collection::vec(0..12_u8, 0..120),
     ) {
-        let mut shard = Shard::new(ClusterVersion(version));
+        let mut shard = Shard::new();
         shard.deploy("w", "", on(Trigger::Signal("go".to_owned())));
         let (mut expected, mut is_paused) = (Vec::new(), false);
         for (id, action) in actions.into_iter().enumerate() {
@@ -155,7 +153,6 @@ proptest! {
                     shard.change("w", WorkflowChange::Resume);
                     is_paused = false;
                 }
-                4 if id > 60 => shard.version = ClusterVersion::V3,
                 5 | 6 => {
                     shard.signal("", &id.to_string());
                     expected.extend((!is_paused).then(|| format!("w/0-{}", shard.news.len())));

@@ -5,7 +5,6 @@ use meson_broker::messages::Signal;
 use meson_core::ids::{Attempt, Instance, TaskId};
 use meson_core::run::record::StepPhase;
 use meson_core::run::{AttemptPlacement, Input, LateReport, RunEvent, SavedFolder, StepState};
-use meson_core::version::ClusterVersion;
 use tracing::debug;
 
 use crate::actors::ActorLeader;
@@ -13,7 +12,7 @@ use crate::actors::control::ChangeRun;
 use crate::actors::messages::{GetSteps, StopAttempt};
 use crate::actors::step::{Join, StepActor};
 use crate::foundation::error::EngineError;
-use crate::machine::{Reader, allows};
+use crate::machine::Reader;
 use crate::routing::{ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
@@ -38,10 +37,6 @@ impl ShardCall<ActorLeader> for MarkReport {
         else {
             return Ok(());
         };
-        // During an upgrade, the previous release could not read the event.
-        if !allows(&leader.shard, ClusterVersion::REPORTS).await {
-            return Ok(());
-        }
         let Some(node) = plan.step_named(&task.step) else {
             return Ok(());
         };

@@ -7,7 +7,6 @@ use meson_core::run::calls::{Page, page};
 use meson_core::run::record::StepPhase;
 use meson_core::run::{Input, journal};
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use meson_protocol::calls::Exchange;
 use tokio::time::Instant;
 
@@ -15,7 +14,7 @@ use crate::actors::ActorLeader;
 use crate::actors::control::ChangeRun;
 use crate::admission::dynamic::admit;
 use crate::foundation::error::EngineError;
-use crate::machine::{Reader, version_of};
+use crate::machine::Reader;
 use crate::routing::{Leader, ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
@@ -23,7 +22,7 @@ use crate::runs::attempts::StepOf;
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 shard_call! {
-    /// See [`Exchange`]. Needs cluster version 4.
+    /// See [`Exchange`].
     pub(crate) struct CallSteps {
         pub(crate) task: TaskId,
         /// From the token of the attempt.
@@ -42,13 +41,7 @@ impl ShardCall<ActorLeader> for CallSteps {
     async fn serve(mut self, leader: ActorLeader) -> Result<Option<Page>, EngineError> {
         let (until, seen) = (Instant::now() + self.wait(), self.exchange.seen);
         let mut known = seen;
-        let version = version_of(&leader.shard).await?;
-        if let Some(request) = self
-            .exchange
-            .request
-            .take()
-            .filter(|it| it.needs() <= version)
-        {
+        if let Some(request) = self.exchange.request.take() {
             let Some((instance, step)) = self.current(&leader, &leader.read().await?)? else {
                 return Ok(None);
             };
@@ -80,7 +73,7 @@ impl ShardCall<ActorLeader> for CallSteps {
             .current(&leader, &reader)?
             .filter(|(instance, step)| step.plan.function().as_ref() == Some(instance));
         Ok(function.map(|(_, step)| Page {
-            now: (version >= ClusterVersion::AWAITING).then(|| leader.node.now()),
+            now: Some(leader.node.now()),
             ..page(
                 &step.plan,
                 &reader.records(&self.task.run),

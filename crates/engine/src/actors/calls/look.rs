@@ -13,7 +13,6 @@ use crate::foundation::error::EngineError;
 use crate::routing::{ShardCall, shard_call};
 
 shard_call! {
-    /// Needs cluster version 6.
     pub(crate) struct LookOutside {
         pub(crate) run: RunId,
         pub(crate) paths: BTreeMap<Site, BTreeSet<String>>,

@@ -5,7 +5,6 @@ use meson_core::ids::{Instance, TaskId};
 use meson_core::run::record::StepPhase;
 use meson_core::run::{Failure, FailureClass, Input, Outcome, SavedFolder};
 use meson_core::search::{Logged, Score};
-use meson_core::version::ClusterVersion;
 use meson_protocol::task::TrainingState;
 
 use crate::actors::ActorLeader;
@@ -13,12 +12,11 @@ use crate::actors::control::ChangeRun;
 use crate::actors::step::{DescribeGang, GangState};
 use crate::catalog::copies::Copier;
 use crate::foundation::error::EngineError;
-use crate::machine::allows;
 use crate::routing::{ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
 shard_call! {
-    /// See [`Input::Saved`]. Needs cluster version 3.
+    /// See [`Input::Saved`].
     pub(crate) struct Save {
         pub(crate) task: TaskId,
         pub(crate) folder: Option<(u32, SavedFolder)>,
@@ -41,8 +39,6 @@ impl ShardCall<ActorLeader> for Save {
             logged,
             reads,
         } = self;
-        let has_version = allows(&leader.shard, ClusterVersion::CURVE_SEARCH).await;
-        let logged = logged.filter(|_| has_version);
         let current = async || {
             let found = StepOf::find(&leader, &leader.read().await?, &task)?;
             Ok::<_, EngineError>(found.filter(|it| {

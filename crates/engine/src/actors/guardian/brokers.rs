@@ -9,7 +9,6 @@ use meson_broker::{BrokerContext, BrokerHost, BrokerLink};
 use meson_consensus::{Shard, Term};
 use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use tracing::error;
 
 use super::{Guardian, step_down};
@@ -154,8 +153,6 @@ impl BrokerHost for Host {
     }
 
     fn publish_lack_of_agents(&self, lacks: bool) {
-        let lacks =
-            lacks && self.node.peer_table().version() >= Some(ClusterVersion::LACK_OF_AGENTS);
         self.local.publish_lack_of_agents(lacks);
     }
 

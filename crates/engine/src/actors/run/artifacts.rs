@@ -15,7 +15,6 @@ use meson_core::expression::ArtifactRef;
 use meson_core::ids::Instance;
 use meson_core::run::judge::{Cached, Doubts, Files, Present, Verdict};
 use meson_core::run::{Input, Outcome, Questions, ResolvedArtifact, ResultKey, Reuse};
-use meson_core::version::ClusterVersion;
 use tokio::sync::{Mutex, Semaphore};
 use tracing::warn;
 
@@ -33,7 +32,7 @@ use crate::catalog::results::{
 };
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{ArtifactEntry, allows};
+use crate::machine::ArtifactEntry;
 use crate::routing::{Node, ShardCall};
 
 /// Earlier results whose files one run checks at a time.
@@ -47,8 +46,6 @@ pub(super) struct NewResults {
     artifacts: Vec<ArtifactEntry>,
     /// `None`: later runs must not reuse it.
     result: Option<PutResult>,
-    /// See [`Cached::is_within_key`].
-    is_within_key: bool,
 }
 
 /// The files of this run that differ from other bundles, by the digests of these.
@@ -140,9 +137,7 @@ impl RunActor {
             return None;
         }
         let cached = self.run.cached(instance);
-        let provenance = cached.as_ref().map(|it| it.provenance(reads.as_deref()));
-        let is_within_key =
-            (cached.zip(provenance.as_ref())).is_none_or(|(it, of)| it.is_within_key(of));
+        let provenance = cached.map(|it| it.provenance(reads.as_deref()));
         let is_shared = self.run.definition().residency.is_anywhere();
         let (task, now) = (spec.task, self.seed.node.now());
         let artifacts: Option<Vec<ArtifactEntry>> = spec
@@ -173,7 +168,6 @@ impl RunActor {
             .collect();
         Some(NewResults {
             artifacts: artifacts?,
-            is_within_key,
             result: is_reusable.then(|| PutResult {
                 series: key.series,
                 is_copy: false,
@@ -202,10 +196,7 @@ impl RunActor {
         let registered = async move {
             join_all(new.artifacts.iter().map(|it| register(&leader, it))).await;
             // A run that reuses the result registers no artifacts, so they come first.
-            let has_provenance =
-                allows(&results.leader.shard, ClusterVersion::OBSERVED_READS).await;
-            if let Some(mut result) = new.result.filter(|_| has_provenance || new.is_within_key) {
-                result.result.provenance.take_if(|_| !has_provenance);
+            if let Some(result) = new.result {
                 retry(PutResult::ACTION, || results.put(result.clone())).await;
             }
         };
@@ -288,7 +279,7 @@ impl RunActor {
 
 /// Completes when an artifact is in the registry, or in the outbox of its run's shard.
 async fn register(leader: &ActorLeader, entry: &ArtifactEntry) {
-    if stands_alone(&leader.node, &leader.shard).await {
+    if stands_alone(&leader.node, &leader.shard) {
         retry(PutArtifact::ACTION, || outbox::add(leader, entry.clone())).await;
         return leader.node.outbox_work().notify_one();
     }

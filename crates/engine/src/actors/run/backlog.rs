@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use actix::prelude::*;
-use meson_core::version::ClusterVersion;
 
 use super::RunActor;
 use crate::actors::step::{Recount, StepActor};
@@ -23,9 +22,6 @@ impl RunActor {
 
     fn recount(&mut self) {
         self.recounts = false;
-        if self.seed.node.peer_table().version() < Some(ClusterVersion::RECOUNTS) {
-            return;
-        }
         for task in self.run.take_unreported() {
             let key = task.to_string();
             if let Some(child) = self.steps.child::<StepActor>(&key) {

@@ -83,7 +83,6 @@ impl RunActor {
 
     fn decide_inputs(&mut self) -> Batch {
         let now = self.seed.node.now();
-        let version = self.seed.node.peer_table().version();
         let limit = self.seed.node.limits().proposal_bytes;
         let mut batch = Batch {
             events: Vec::new(),
@@ -112,7 +111,7 @@ impl RunActor {
                 }
             }
             let lost = self.run.lost_by(&input.input);
-            let events = match self.run.decide(&input.input, now, version) {
+            let events = match self.run.decide(&input.input, now) {
                 Ok(events) => events,
                 Err(rejected) => {
                     if let Some(reply) = input.reply {
@@ -173,7 +172,7 @@ impl RunActor {
             if let Some(watched) = watched {
                 watched.await?;
             }
-            machine::require(&seed.shard, needs.unwrap_or(ClusterVersion::BASE)).await?;
+            machine::require(&seed.shard, needs.unwrap_or(ClusterVersion::FLOOR)).await?;
             let proposal = machine::propose(&seed.shard, seed.term, &command);
             seed.track(proposal).await
         };

@@ -13,7 +13,6 @@ use meson_core::definition::{Builtin, Definition, StepKind};
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::backlog::Backlogs;
-use meson_core::run::journal::Change;
 use meson_core::run::judge::{Cached, Site};
 use meson_core::run::record::{StepPhase, StepRecord, Work};
 use meson_core::run::takeover::{self, Earlier, Found, Takeover};
@@ -24,12 +23,11 @@ use meson_core::run::{
     launch_spec, recover, result_key, status, step_record,
 };
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 
 use crate::actors::messages::{AttemptDetails, Lineage};
 use crate::catalog::limits::Claim;
 use crate::foundation::error::EngineError;
-use crate::machine::{self, Definitions, Reader};
+use crate::machine::{Definitions, Reader};
 use crate::routing::{Leader, Node};
 
 pub(super) struct LoadedRun {
@@ -38,8 +36,6 @@ pub(super) struct LoadedRun {
     records: MemoryRecords,
     backlogs: Backlogs,
     next_seq: u64,
-    /// That of the shard when the run was loaded. A node that has just started knows no other.
-    version: Option<ClusterVersion>,
 }
 
 /// What an attempt does.
@@ -90,12 +86,8 @@ impl LoadedRun {
         let header = reader.existing_header(run)?;
         let plan = reader.plan(&header, node.definitions())?;
         let next_seq = reader.last_seq(run)? + 1;
-        let mut records = reader.all_records(run).await?;
-        if !machine::allows(shard, ClusterVersion::LOOP_LISTS).await {
-            records.copy_lists();
-        }
+        let records = reader.all_records(run).await?;
         Ok(Self {
-            version: machine::stored_version(shard).await?,
             header: Arc::new(header),
             plan,
             records,
@@ -131,20 +123,10 @@ impl LoadedRun {
         &mut self,
         input: &Input,
         now: Timestamp,
-        version: Option<ClusterVersion>,
     ) -> Result<Vec<RunEvent>, Rejected> {
         let pace = self.backlogs.pace();
-        let mut events = decide_at_pace(&self.plan, &self.records, input, now, pace)?;
-        let version = version.max(self.version);
-        // Without a record, the judge assumes that the step has read everything. The others only inform the user.
-        let is_optional = |event: &RunEvent| match event {
-            RunEvent::Observed { .. } | RunEvent::ResultsOutdated { .. } => true,
-            RunEvent::Dynamic { change, .. } => matches!(**change, Change::Warned(_)),
-            _ => false,
-        };
-        events.retain(|it| !is_optional(it) || version >= Some(it.needs()));
-        for event in &mut events {
-            event.fit_to(version);
+        let events = decide_at_pace(&self.plan, &self.records, input, now, pace)?;
+        for event in &events {
             apply(&mut self.records, event);
         }
         Ok(events)

@@ -10,7 +10,6 @@ use meson_core::residency::Residency;
 use meson_core::run::judge::{Doubts, Present, Site, Verdict};
 use meson_core::run::takeover::{Found, Takeover};
 use meson_core::run::{Input, Origin, Questions, Reuse, Taken};
-use meson_core::version::ClusterVersion;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
@@ -240,9 +239,6 @@ impl Transfer {
         }
         let mut files = taken.outputs.as_ref().map(files_in).unwrap_or_default();
         if let Some(kept) = &taken.files {
-            if let Err(error) = self.node.require(ClusterVersion::GIVEN_FILES).await {
-                return Ok(Taken::not(error.to_string()));
-            }
             files.extend(kept.digest.parse::<meson_artifacts::Digest>().ok());
         }
         if let Some(recipient) = recipient.filter(|_| !files.is_empty())

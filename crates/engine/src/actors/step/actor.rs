@@ -14,7 +14,6 @@ use meson_core::ids::{Instance, TaskId};
 use meson_core::residency::Residency;
 use meson_core::run::{Allocation, AttemptPlacement, Failure, FailureClass, Input, TaskPlacement};
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use meson_protocol::heartbeat::{Heartbeat, Instruction, TaskStacks};
 use tokio_stream::wrappers::WatchStream;
 
@@ -26,14 +25,12 @@ use crate::actors::load::Counted;
 use crate::actors::messages::{AttemptDetails, DescribeAttempt, ParentRun, Reply, ReportError};
 use crate::actors::progress::Progress;
 use crate::catalog::limits::{Claim, Hold};
-use crate::foundation::layout::ShardKey;
-use crate::machine::allows;
 use crate::pools::{Decision, Reachability, Route};
 
 /// The data to create the actor of an attempt.
 #[derive(Clone)]
 pub(in crate::actors) struct StepSeed {
-    /// When the run has reached the step. `None`: the attempt is not live, or the cluster lacks version 4.
+    /// When the run has reached the step. `None`: the attempt is not live.
     pub(in crate::actors) entered_at: Option<Timestamp>,
     pub(in crate::actors) node: ActorNode,
     pub(in crate::actors) _load: Arc<Counted>,
@@ -134,15 +131,10 @@ pub(in crate::actors) fn child(
 }
 
 async fn build(
-    mut seed: StepSeed,
+    seed: StepSeed,
     mut place: Option<Box<AttemptPlacement>>,
     incarnation: u64,
 ) -> Result<StepActor, BoxError> {
-    if let Some(shard) = seed.node.shard_at(&ShardKey::run(&seed.task.run))
-        && !allows(&shard, ClusterVersion::DATED_ATTEMPTS).await
-    {
-        seed.entered_at = None;
-    }
     let mut kill = false;
     if incarnation > 1 {
         // Reports of the previous incarnation may have changed the state of the attempt.
@@ -562,13 +554,7 @@ impl StepActor {
     }
 
     /// Sends an input to the run and waits for its commit.
-    fn report(&mut self, mut input: Input, ctx: &mut Context<Self>) {
-        if let Input::Ended {
-            usage: Some(usage), ..
-        } = &mut input
-        {
-            usage.limit_to(self.seed.node.peer_table().version());
-        }
+    fn report(&mut self, input: Input, ctx: &mut Context<Self>) {
         if matches!(input, Input::PoolChanged { .. }) {
             self.seed.node.metrics().attempts_spilled.inc();
         }

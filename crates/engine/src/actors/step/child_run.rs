@@ -9,7 +9,6 @@ use actix::prelude::*;
 use meson_actors::{ChildSpec, Restart, Scope};
 use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_core::run::{Failure, FailureCause, FailureClass, Input, LaunchKind, Outcome, RunState};
-use meson_core::version::ClusterVersion;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -22,7 +21,6 @@ use crate::admission::Submission;
 use crate::catalog::limits::{Claim, Hold};
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
-use crate::machine::allows;
 use crate::runs::ids::child_run_id;
 use crate::runs::summary::{self, AwaitEnd, RunEnd};
 
@@ -155,14 +153,7 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
         }
         tokio::time::sleep(RETRY).await;
     };
-    // A leader of an earlier release would repeat the submission without them.
-    let mut tags = details.lineage.tags();
-    if !tags.is_empty()
-        && let Some(shard) = seed.node.shard_at(&ShardKey::run(&seed.task.run))
-        && !allows(&shard, ClusterVersion::LINEAGE).await
-    {
-        tags.clear();
-    }
+    let tags = details.lineage.tags();
     match id_of(&seed.task) {
         Ok(run) => {
             let submission = Submission {
@@ -233,7 +224,7 @@ async fn start(seed: &StepSeed, run: &RunId, submission: Submission) -> Result<(
             false => lineage::resume(&seed.node, run).await,
         };
     }
-    // Before cluster version 4, the same run was submitted without tags.
+    // If the child run was stored before cluster version 4, it has no tags.
     let plain = (!submission.tags.is_empty()).then(|| Submission {
         tags: Default::default(),
         ..submission.clone()

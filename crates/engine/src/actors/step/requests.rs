@@ -10,8 +10,7 @@ use meson_broker::messages::{Acknowledge, Adopt, Confirm, Enqueue, Kill};
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::matching::Shape;
 use meson_core::run::{Failure, FailureClass, Input, LaunchKind, LaunchSpec, Outcome, Seat};
-use meson_core::version::ClusterVersion;
-use meson_protocol::task::{StoreLocation, TaskPayload, WorkerTerms};
+use meson_protocol::task::{TaskPayload, WorkerTerms};
 
 use super::actor::StepActor;
 use crate::actors::messages::AttemptDetails;
@@ -82,14 +81,6 @@ impl StepActor {
             if !actor.state.needs_enqueue() || (is_recount && details.backlog.is_none()) {
                 return;
             }
-            // A broker of release 0.1 needs the payload here, and not in the confirmation.
-            let may_be_old =
-                actor.seed.node.peer_table().version() < Some(ClusterVersion::LATE_PAYLOADS);
-            let payload = may_be_old.then(|| actor.payload(spec.clone(), details.bundle));
-            let payload = match payload.transpose() {
-                Ok(payload) => payload.unwrap_or_default(),
-                Err(failure) => return actor.give_up(failure, ctx),
-            };
             let request = Enqueue {
                 task: actor.state.task().clone(),
                 shape: Shape {
@@ -109,7 +100,6 @@ impl StepActor {
                 owner: spec.owner.to_string(),
                 backlog: details.backlog,
                 is_recount,
-                payload,
                 term: actor.seed.term.get(),
                 observer: ctx.address().recipient(),
             };
@@ -195,12 +185,11 @@ impl StepActor {
             && spec.resources.ports == 0
             && !meson_protocol::check::is_check(spec)
             && !meson_protocol::spark::is_spark(spec);
-        let version = node.peer_table().version();
         let pool = pool.to_owned();
-        (is_plain && version >= Some(ClusterVersion::WORKERS)).then_some(WorkerTerms {
+        is_plain.then_some(WorkerTerms {
             pool,
             life,
-            allows_window: version >= Some(ClusterVersion::WORKER_WINDOWS),
+            allows_window: true,
         })
     }
 
@@ -221,9 +210,8 @@ impl StepActor {
         let place =
             place.map_err(|message| Failure::new(FailureClass::Step, message).retryable(false))?;
         let store = options.stores.as_ref().map(|it| it.of(&place.store));
-        let hides_names = node.peer_table().version() >= Some(ClusterVersion::HIDDEN_NAMES);
         let payload = TaskPayload {
-            name_key: hides_names.then(|| node.secret().name_key()),
+            name_key: Some(node.secret().name_key()),
             worker: self.worker_terms(&spec),
             bundle,
             coordinators: node.urls(Some((task, self.state.pool())), &place.residency),
@@ -240,7 +228,6 @@ impl StepActor {
                 })
                 .collect(),
             spec,
-            store: StoreLocation::default(),
         };
         let bytes = payload.encode().map_err(|error| {
             Failure::new(

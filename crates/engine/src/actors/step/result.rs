@@ -116,9 +116,9 @@ fn printable(text: &str) -> String {
     )
 }
 
-/// Removes the words for release 0.4, and truncates the message to its limit, between two characters.
+/// Removes the words of release 0.6, and truncates the message to its limit, between two characters.
 fn tidy(mut failure: Failure) -> Failure {
-    failure.remove_words_for_0_4();
+    failure.remove_words_of_0_6();
     failure.message = printable(&failure.message);
     let mut end = failure.message.len().min(Failure::MAX_MESSAGE_BYTES);
     while !failure.message.is_char_boundary(end) {

@@ -18,8 +18,7 @@ use meson_core::units::{Duration, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::expiry::Edit;
-pub(crate) use self::expiry::delete_unused;
+pub(crate) use self::expiry::{Edit, delete_unused};
 pub(crate) use self::files::Recipient;
 pub(crate) use self::search::{Finding, Results};
 use crate::cluster::Cluster;
@@ -87,7 +86,7 @@ impl ShardCall for PutResult {
             let reader = leader.read().await?;
             let series = format!("{}/", key.series);
             let known = reader.entries::<StepResult>(&series, None, PER_SERIES)?;
-            let mut edit = Edit::new(&leader, reader).await?;
+            let mut edit = Edit::new(&leader, reader);
             let same = known.iter().find(|known| known.name == name);
             if is_copy && same.is_some() {
                 return Ok(());
@@ -177,7 +176,7 @@ impl ShardCall for FindResult {
 }
 
 shard_call! {
-    /// Searches without storing the use, so a replica can serve it. Needs cluster version 5.
+    /// Searches without storing the use, so a replica can serve it.
     struct PeekResult(ResultKey) -> FoundResult as FoundResult;
 }
 
@@ -208,7 +207,7 @@ async fn renew(leader: &Leader, found: &Stored<StepResult>) -> Result<(), Engine
             used_at: now,
             ..found.value.clone()
         };
-        let mut edit = Edit::new(leader, leader.read().await?).await?;
+        let mut edit = Edit::new(leader, leader.read().await?);
         edit.put(&found.name, Some(found), &renewed)?;
         // After a conflict, another call has stored the same.
         edit.commit().await?;

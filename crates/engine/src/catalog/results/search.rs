@@ -6,14 +6,13 @@ use meson_core::owner::Owner;
 use meson_core::residency::Residency;
 use meson_core::run::judge::Provenance;
 use meson_core::run::{ResolvedArtifact, ResultKey, Reuse};
-use meson_core::version::ClusterVersion;
 
 use super::{FindResult, FoundResult, Outputs, PeekResult, PutResult, StepResult};
 use crate::catalog::artifacts::FindArtifact;
 use crate::catalog::groups::stands_alone;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{ArtifactEntry, allows};
+use crate::machine::ArtifactEntry;
 use crate::routing::Leader;
 
 /// The results that a run can reuse.
@@ -49,61 +48,52 @@ impl From<FoundResult> for Finding {
 }
 
 impl Results {
-    async fn stands_alone(&self) -> bool {
-        stands_alone(&self.leader.node, &self.leader.shard).await
+    fn stands_alone(&self) -> bool {
+        stands_alone(&self.leader.node, &self.leader.shard)
     }
 
     /// Returns the shard and the stored name of a series. Only runs with the same residency share results.
-    async fn place(&self, series: &str) -> (ShardKey, String) {
+    fn place(&self, series: &str) -> (ShardKey, String) {
         let (series, is_near) = match self.residency.is_anywhere() {
-            true => (series.to_owned(), self.stands_alone().await),
+            true => (series.to_owned(), self.stands_alone()),
             false => (format!("{series}@{}", self.residency), true),
         };
         let key = ShardKey::result(&series);
         (if is_near { key.near(&self.run) } else { key }, series)
     }
 
-    /// Stores a result, if the cluster version allows it.
     pub(crate) async fn put(&self, call: PutResult) -> Result<(), EngineError> {
-        if !allows(&self.leader.shard, ClusterVersion::STORED_RESULTS).await {
-            return Ok(());
-        }
-        let (shard, series) = self.place(&call.series).await;
+        let (shard, series) = self.place(&call.series);
         self.leader
             .node
             .call(&shard, PutResult { series, ..call })
             .await
     }
 
-    /// Searches for an earlier result. In cluster version 1, only artifacts are reused, by all workflows.
-    /// Such artifacts remain usable after an upgrade.
+    /// Searches for an earlier result. Artifacts that were stored in cluster version 1 are results too, for all workflows.
     pub(crate) async fn find(
         &self,
         key: &ResultKey,
         artifacts: &[ResolvedArtifact],
     ) -> Result<Finding, EngineError> {
-        let has_results = allows(&self.leader.shard, ClusterVersion::STORED_RESULTS).await;
-        let mut found = match has_results {
-            true => self.find_result(key).await?,
-            false => Finding::default(),
-        };
+        let mut found = self.find_result(key).await?;
         if found.outputs.is_none()
             && key.parts.is_empty()
-            && let Some((outputs, run)) = self.find_outputs(artifacts, has_results).await?
+            && let Some((outputs, run)) = self.find_outputs(artifacts).await?
         {
             found.outputs = Some(outputs);
-            found.reuse = has_results.then_some(Reuse::From(run));
+            found.reuse = Some(Reuse::From(run));
         }
         Ok(found)
     }
 
     /// Asks the run's group, and then its predecessors. So a new result hides all older ones.
     async fn find_result(&self, key: &ResultKey) -> Result<Finding, EngineError> {
-        let (node, (place, series)) = (&self.leader.node, self.place(&key.series).await);
+        let (node, (place, series)) = (&self.leader.node, self.place(&key.series));
         let parts = key.parts.clone();
         let call = PeekResult(ResultKey { series, parts });
         let mut closest = node.call(&place, FindResult(call.0.clone())).await?;
-        if closest.is_final() || !self.stands_alone().await {
+        if closest.is_final() || !self.stands_alone() {
             return Ok(closest.into());
         }
         let earlier = node.topology().layout.earlier_shards(&place);
@@ -139,15 +129,14 @@ impl Results {
 
     /// Returns the outputs of the step that produced these artifacts, and its run. `None`: an artifact is missing.
     /// If several attempts produced them, returns the outputs of the newest attempt, with the blob of
-    /// each artifact. With `only_old`, artifacts that were stored in a later cluster version than 1 count as missing.
+    /// each artifact. Artifacts that were stored in a later cluster version than 1 count as missing.
     async fn find_outputs(
         &self,
         artifacts: &[ResolvedArtifact],
-        only_old: bool,
     ) -> Result<Option<(Outputs, String)>, EngineError> {
         let entries = artifacts.iter().map(|it| self.find_artifact(it));
         let entries: Option<Vec<_>> = try_join_all(entries).await?.into_iter().collect();
-        let usable = |entry: &ArtifactEntry| !only_old || !entry.announced;
+        let usable = |entry: &ArtifactEntry| !entry.announced;
         let Some(mut entries) = entries.filter(|entries| entries.iter().all(usable)) else {
             return Ok(None);
         };
@@ -177,7 +166,7 @@ impl Results {
         };
         if let Some(shard) = node.shard_at(&key) {
             let found = node.read_stale(&shard, &call).await;
-            if found.is_some() || self.stands_alone().await {
+            if found.is_some() || self.stands_alone() {
                 return Ok(found.flatten());
             }
         }

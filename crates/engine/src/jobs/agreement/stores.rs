@@ -124,7 +124,7 @@ async fn look(
         known,
         id: ask(store.blobs.id()).await?,
         had_marker: marked.any(|it| *it.0 == section && it.1 == store.blobs.url()),
-        version: node.peer_table().version(),
+        has_state: node.peer_table().version().is_some(),
         ..Findings::default()
     };
     if findings
@@ -159,7 +159,6 @@ async fn look(
                 section,
                 id,
             };
-            // A leader with release 0.5 does not know the call.
             if let Err(error) = node.call(&ShardKey::cluster(), call).await {
                 tracing::debug!(%error, "cannot record the store yet");
             }
@@ -176,12 +175,7 @@ async fn sights_of_others(node: &Node, store: &Store) -> Vec<Sight> {
         let Some(state) = states.remove(&other) else {
             return Some(Sight::Unknown);
         };
-        match state.sights {
-            Some(mut sights) => sights.remove(&store.section()),
-            // An earlier release uses each store of its configuration.
-            None => (store.region.is_empty() || state.stores.contains(&store.region))
-                .then(|| Sight::Uses(String::new())),
-        }
+        state.sights?.remove(&store.section())
     };
     others.into_iter().filter_map(sight).collect()
 }

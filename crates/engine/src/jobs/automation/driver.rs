@@ -14,7 +14,6 @@ use meson_core::automation::{
     self, Answer, Changes, Decision, Input, Kind, Question, State, Subject, Timing,
 };
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use tokio::sync::mpsc::Receiver;
 use tokio::task::{JoinError, JoinSet};
 use tracing::warn;
@@ -23,7 +22,7 @@ use super::agenda::Agenda;
 use super::store::Snapshot;
 use crate::actors::{ActorLeader, ActorNode};
 use crate::foundation::error::{EngineError, Overload};
-use crate::machine::{Change, Reader, version_of};
+use crate::machine::{Change, Reader};
 use crate::routing::inbox::{Caller, Request};
 
 /// Pause after an error.
@@ -115,9 +114,8 @@ impl<'l> Driver<'l> {
             while self.ready.is_empty() {
                 self.gather(inbox).await;
             }
-            let version = version_of(&self.leader.shard).await?;
             let reader = Reader::local(&self.leader.shard).await?;
-            let batch = self.decide(&reader, version);
+            let batch = self.decide(&reader);
             let committed = self
                 .commit(reader, batch.changes, &batch.news, &batch.decisions)
                 .await;
@@ -188,7 +186,7 @@ impl<'l> Driver<'l> {
         }
     }
 
-    fn decide(&mut self, reader: &Reader, version: ClusterVersion) -> Batch {
+    fn decide(&mut self, reader: &Reader) -> Batch {
         let node = &self.leader.node;
         let definitions = node.definitions();
         let millis = |time: Duration| {
@@ -205,7 +203,6 @@ impl<'l> Driver<'l> {
                 },
                 pending: &batch.changes,
                 now: node.now(),
-                version,
                 shards: self.shards,
                 timing: Timing {
                     check_holders: millis(node.timing().check_holders),
@@ -214,7 +211,7 @@ impl<'l> Driver<'l> {
             };
             let decided = automation::decide(&state, input).map_err(EngineError::from);
             let decided = decided.and_then(|mut decision| {
-                total += size(&decision.changes, version)?;
+                total += size(&decision.changes)?;
                 batch.changes.extend(std::mem::take(&mut decision.changes));
                 batch.news.append(&mut decision.news);
                 Ok(decision)
@@ -310,15 +307,11 @@ impl<'l> Driver<'l> {
 }
 
 /// Returns the bytes of a decision. Fails if it cannot be committed, so that the others in its batch can.
-fn size(changes: &Changes, has: ClusterVersion) -> Result<usize, EngineError> {
+fn size(changes: &Changes) -> Result<usize, EngineError> {
     let sizes = changes
         .iter()
         .map(|(key, value)| 64 + key.len() + value.as_ref().map_or(0, Vec::len));
     match sizes.sum() {
-        1.. if has < ClusterVersion::AUTOMATION => Err(EngineError::ClusterVersion {
-            needs: ClusterVersion::AUTOMATION,
-            has,
-        }),
         bytes @ ..=DECISION_BYTES => Ok(bytes),
         bytes => Err(EngineError::TooLarge {
             what: "a change of a workflow",

@@ -10,7 +10,6 @@ use meson_core::automation::news::{NewsEvent, NewsPage, Source};
 use meson_core::automation::triggers::{Cause, EventFacts, Positions};
 use meson_core::owner::{Owner, Owners};
 use meson_core::trigger::depth;
-use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::catalog::artifacts::FindArtifact;
@@ -19,7 +18,7 @@ use crate::catalog::signals::ReadSignals;
 use crate::catalog::{aliases, owners};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{codec, version_of};
+use crate::machine::codec;
 use crate::routing::{Leader, Node};
 use crate::runs::summary;
 
@@ -28,9 +27,6 @@ const POSITION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the present position in the news of each shard that is reachable.
 pub(super) async fn positions(leader: &Leader) -> Result<Positions, EngineError> {
-    if version_of(&leader.shard).await? < ClusterVersion::ORDERED_AUTOMATION {
-        return Ok(Positions::new());
-    }
     let node = &leader.node;
     let read = node.shards().iter().map(|shard| async {
         let (after, wait) = (None, Duration::ZERO);

@@ -25,7 +25,6 @@ use meson_artifacts::{Digest, Stores};
 use meson_consensus::Shard;
 use meson_core::automation::news::NewsEvent;
 use meson_core::definition::Replication;
-use meson_core::version::ClusterVersion;
 use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep, timeout};
@@ -36,7 +35,7 @@ use crate::catalog::{copies, owners};
 use crate::cluster::copies::MissingCopies;
 use crate::foundation::error::EngineError;
 use crate::foundation::supervision::{AtLimit, Jobs};
-use crate::machine::{Reader, allows, codec};
+use crate::machine::{Reader, codec};
 use crate::routing::{Leader, Node};
 
 /// The interval of looks at the local state.
@@ -89,7 +88,6 @@ fn tables_of(Leader { node, shard, .. }: &Leader) -> Option<Vec<&'static str>> {
 
 async fn lead(leader: Leader, stores: Stores, listing: Listing) {
     if let Some(tables) = tables_of(&leader)
-        && allows(&leader.shard, ClusterVersion::REGIONAL_DATA).await
         && let Ok(news) = Reader::local(&leader.shard)
             .await
             .and_then(|it| it.newest_news())

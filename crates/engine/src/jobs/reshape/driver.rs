@@ -195,7 +195,7 @@ fn have_opened(node: &Node, change: &Change, new: &Range<u16>) -> Result<(), Str
     match late.is_empty() {
         true => Ok(()),
         false => Err(format!(
-            "nodes {} have not opened them yet; start those that are down, and restart those with release 0.4",
+            "nodes {} have not opened them yet; start those that are down",
             listed(late)
         )),
     }

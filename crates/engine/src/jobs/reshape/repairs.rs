@@ -5,14 +5,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meson_consensus::{NodeId, ShardId};
-use meson_core::version::ClusterVersion;
 
 use super::Committed;
 use super::members::{AddVoter, CATCH_UP_TIMEOUT, ReadReplicas};
 use crate::cluster::standby::Outage;
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::Topology;
-use crate::machine::require;
 use crate::routing::{Leader, Node};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -51,7 +49,6 @@ async fn grant(leader: &Leader, node: NodeId, outage: Outage) -> Result<(), Engi
             "the cluster is a drill; restore it again".to_owned(),
         ));
     }
-    require(&leader.shard, ClusterVersion::REPAIR).await?;
     let committed = Committed::read(leader).await?;
     let mut next = committed.topology.clone();
     if next

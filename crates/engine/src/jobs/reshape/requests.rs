@@ -1,7 +1,6 @@
 //! Begins, shows and cancels a change of the shape.
 
 use meson_consensus::{Member, Members, NodeId};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapePool};
 use meson_protocol::survival::{Missing, weaknesses};
 
@@ -10,7 +9,7 @@ use crate::cluster::shape::{PlacePlanner, Present, check_members, check_moves, l
 use crate::cluster::{monitor, other_nodes};
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::{Change, Topology};
-use crate::machine::{allows, require};
+use crate::machine::require;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Returns the error for a request that must wait for a change.
@@ -102,11 +101,7 @@ impl ShardCall for Reshape {
     async fn serve(self, leader: Leader) -> Result<ShapePlan, EngineError> {
         let node = &leader.node;
         // New shards begin with the newest version.
-        require(
-            &leader.shard,
-            ClusterVersion::RESHAPING.max(node.options().newest_version),
-        )
-        .await?;
+        require(&leader.shard, node.options().newest_version).await?;
         let committed = Committed::read(&leader).await?;
         let (topology, shards) = (&committed.topology, &members::of_all_shards(node).await?);
         let present = Present { topology, shards };
@@ -156,7 +151,7 @@ impl ShardCall for Reshape {
         }
         let (mut notes, mut recorded) = (Vec::new(), topology.places.clone());
         let has_places = !self.keeps_places && !node.options().is_drill;
-        if has_places && allows(&leader.shard, ClusterVersion::SHAPED_POOLS).await {
+        if has_places {
             let planner = place_planner(node, &present.members(), &change, self.may_close);
             let (mut places, more) =
                 planner.plan(topology.present_places(), &stated.unwrap_or_default())?;

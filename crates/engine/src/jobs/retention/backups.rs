@@ -2,11 +2,10 @@
 
 use meson_consensus::Shard;
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::foundation::error::EngineError;
-use crate::machine::{BACKUPS, Change, Entry, Reader, allows};
+use crate::machine::{BACKUPS, Change, Entry, Reader};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Digests per entry.
@@ -26,7 +25,6 @@ impl Entry for Kept {
 }
 
 shard_call! {
-    /// Needs cluster version 4.
     struct KeepForBackup {
         digests: Vec<String>,
     };
@@ -47,9 +45,6 @@ impl ShardCall for KeepForBackup {
 
 /// Keeps the checkpoints in this state of a shard.
 pub(crate) async fn keep(node: Node, shard: Shard, state: Reader) -> Result<(), EngineError> {
-    if !allows(&shard, ClusterVersion::CHECKPOINT_RETENTION).await {
-        return Ok(());
-    }
     let mut from = None;
     loop {
         // The name in each reference to a checkpoint.

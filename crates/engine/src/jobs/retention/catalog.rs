@@ -52,7 +52,7 @@ impl ShardCall for MarkIdle {
 }
 
 shard_call! {
-    /// Asks whether a blob is marked as idle. Needs cluster version 3.
+    /// Asks whether a blob is marked as idle.
     pub(crate) struct IsIdle {
         pub(crate) digest: String,
     } -> bool;
@@ -92,7 +92,6 @@ impl ShardCall for ReadDigests {
 }
 
 shard_call! {
-    /// Needs cluster version 4.
     struct ReadHolders {
         from: Option<Bytes>,
     } -> HolderPage;

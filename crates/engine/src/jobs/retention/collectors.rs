@@ -10,17 +10,15 @@ use meson_artifacts::{Collector, Replaced, Store, Stores};
 use meson_consensus::{Shard, ShardId};
 use meson_core::definition::Replication;
 use meson_core::ids::TaskId;
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::Group;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::{Shards, failed, time};
-use super::freeing::{report, require_announcements};
+use super::freeing::report;
 use super::ownership::is_own;
 use super::{SearchTimer, earliest_now};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::allows;
 use crate::routing::Node;
 
 /// A round reads the whole state. The pause after it is at least this many times as long, up to `LONGEST_PAUSE`.
@@ -94,11 +92,7 @@ impl<'a> Keeper<'a> {
     async fn free_blobs(self) {
         let (retention, mut timer) = (self.node.options().retention, SearchTimer::default());
         loop {
-            let may_search = match self.led_shard() {
-                Some(shard) => allows(&shard, ClusterVersion::RETENTION).await,
-                None => false,
-            };
-            if timer.is_due(may_search, &retention)
+            if timer.is_due(self.led_shard().is_some(), &retention)
                 && let Err(error) = Box::pin(self.search()).await
             {
                 tracing::warn!(%error, store = self.store.section(), "cannot delete unused data, trying again later");
@@ -155,7 +149,6 @@ impl<'a> Keeper<'a> {
     /// While some shards are lost, these are only the checkpoints that no other run can have got.
     async fn round(self, previous: &Replaced) -> Result<Replaced, EngineError> {
         let node = self.node;
-        require_announcements(node).await?;
         if !is_own(node, self.stores, self.store).await? {
             return Ok(Replaced::default());
         }

@@ -6,14 +6,12 @@ use futures::future::try_join_all;
 use meson_artifacts::{Collector, Freed, Store, Stores};
 use meson_core::ids::RunId;
 use meson_core::units::{self, Timestamp};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{StoreFreed, StoreHolder, StoreUsage};
 
 use super::catalog::{SEARCH, Shards, failed};
 use super::ownership::own_stores;
 use super::search;
 use crate::foundation::error::EngineError;
-use crate::machine::require;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Largest assumed difference between the clocks of two coordinators.
@@ -21,7 +19,6 @@ const CLOCKS_APART: Duration = Duration::from_secs(60);
 const MAX_ACTIVE_RUNS: usize = 100_000;
 
 shard_call! {
-    /// Needs cluster version 4.
     struct OldestActiveRun {} -> Option<(Timestamp, RunId)>;
 }
 
@@ -41,14 +38,6 @@ impl ShardCall for OldestActiveRun {
     }
 }
 
-/// Fails before cluster version 4, whose coordinators are the first that read announcements.
-pub(super) async fn require_announcements(node: &Node) -> Result<(), EngineError> {
-    for shard in node.shards() {
-        require(shard, ClusterVersion::CHECKPOINT_RETENTION).await?;
-    }
-    Ok(())
-}
-
 pub(super) fn report(node: &Node, event: &str, Freed { objects, bytes }: Freed) {
     if objects > 0 {
         node.metrics().blobs_deleted.inc_by(objects);
@@ -58,7 +47,6 @@ pub(super) fn report(node: &Node, event: &str, Freed { objects, bytes }: Freed) 
 
 /// Returns all stores, and those that this cluster owns.
 async fn stores(node: &Node) -> Result<(&Stores, Vec<Store>), EngineError> {
-    require_announcements(node).await?;
     let own: Result<Vec<_>, _> = own_stores(node).await?.into_iter().collect();
     match (&node.options().stores, own.map_err(failed)?) {
         (Some(stores), own) if !own.is_empty() => Ok((stores, own)),

@@ -7,14 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meson_artifacts::{LogKey, Store, Stores};
-use meson_core::version::ClusterVersion;
 use meson_protocol::logs::END;
 use tokio::sync::Mutex;
 
 use crate::actors::cleanup::{EndedAttempts, ShortLogs};
-use crate::foundation::layout::ShardKey;
-use crate::machine::allows;
-use crate::routing::Node;
 
 /// Executors can send the last lines after the end of an attempt. Lines that come even later stay in parts.
 const LATE_OUTPUT: Duration = Duration::from_secs(15);
@@ -38,16 +34,9 @@ pub(super) async fn merge((stores, ended): (Stores, Arc<Mutex<EndedAttempts>>)) 
 }
 
 /// Writes each mark when the store is available. A mark is lost if this coordinator stops before.
-pub(super) async fn mark((node, stores, short): (Node, Stores, Arc<Mutex<ShortLogs>>)) {
+pub(super) async fn mark((stores, short): (Stores, Arc<Mutex<ShortLogs>>)) {
     let mut short = short.lock().await;
     while let Some((task, end)) = short.recv().await {
-        // The previous release would list the mark as a stream.
-        let Some(shard) = node.shard_at(&ShardKey::cluster()) else {
-            continue;
-        };
-        if !allows(&shard, ClusterVersion::INTERNAL_LOGS).await {
-            continue;
-        }
         let key = LogKey {
             run: task.run.to_string(),
             step: task.step.clone(),

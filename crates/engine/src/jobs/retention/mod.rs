@@ -4,7 +4,6 @@
 //!   every few minutes, for each shard led here:
 //!     [`runs`]    index of ended runs ──► Delete command ──► logs in the store ──► mark of the deletion
 //!     [`sweep`]   skips the parts of this index without expired runs
-//!     [`owners`]  once after the upgrade: artifacts get their owners
 //!   once a day, on the leader of the first shard:
 //!     [`search`]  digests in all shards ──► unused definitions, bundles and artifacts
 //!   for each store, on a leader in its region:
@@ -27,7 +26,6 @@ mod catalog;
 mod collectors;
 pub(crate) mod freeing;
 mod logs;
-mod owners;
 pub(crate) mod ownership;
 mod runs;
 mod search;
@@ -39,7 +37,6 @@ use std::time::Duration;
 use futures::future::join_all;
 use meson_consensus::Shard;
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -53,7 +50,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::options::Retention;
 use crate::foundation::supervision::{AtLimit, Jobs};
-use crate::machine::{Deleted, Deletion, Reader, allows};
+use crate::machine::{Deleted, Deletion, Reader};
 use crate::routing::{Leader, Node, ShardCall};
 
 /// The first search starts this long after this node became the leader. Before that, a step that
@@ -88,11 +85,7 @@ pub(crate) fn start(jobs: &Jobs, node: &ActorNode) {
     if let (Some((ended, short)), Some(stores)) = (receivers, &node.options().stores) {
         let input = (stores.clone(), Arc::new(Mutex::new(ended)));
         jobs.start("merge logs", AtLimit::Rest, input, logs::merge);
-        let input = (
-            Node::clone(node),
-            stores.clone(),
-            Arc::new(Mutex::new(short)),
-        );
+        let input = (stores.clone(), Arc::new(Mutex::new(short)));
         jobs.start("mark incomplete logs", AtLimit::Rest, input, logs::mark);
     }
     jobs.start("delete old data", AtLimit::Rest, node.clone(), run);
@@ -128,12 +121,8 @@ async fn run(node: ActorNode) {
             deletions.push(delete(Node::clone(&node), shard.clone(), is_interval, last));
         }
         join_all(deletions).await;
-        let searches = match node.shard_at(&ShardKey::cluster()) {
-            Some(shard) if shard.leadership().borrow().local => {
-                allows(&shard, ClusterVersion::RETENTION).await
-            }
-            _ => false,
-        };
+        let first = node.shard_at(&ShardKey::cluster());
+        let searches = first.is_some_and(|it| it.leadership().borrow().local);
         let artifacts = node.retention().artifacts;
         if timer.is_due(searches, &retention)
             && let Err(error) = Box::pin(search::run(&node, retention.idle_state, artifacts)).await
@@ -146,8 +135,7 @@ async fn run(node: ActorNode) {
 
 /// Deletes old runs, and with `is_interval` unused results and profiles, if this node leads the shard.
 async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSweep) {
-    // Release 0.1 has no deletions, so during an upgrade nothing is deleted.
-    if !shard.leadership().borrow().local || !allows(&shard, ClusterVersion::RETENTION).await {
+    if !shard.leadership().borrow().local {
         return;
     }
     if let Err(error) = runs::delete(&node, &shard, is_interval, last).await {
@@ -165,9 +153,6 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
     let restorable = earliest_now(&node).before(node.retention().idle_blobs);
     if is_interval && let Err(error) = backups::release(&leader, restorable).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot release the checkpoints of old backups, trying again later");
-    }
-    if let Err(error) = owners::assign(&leader).await {
-        tracing::warn!(shard = %shard.id(), %error, "cannot give artifacts their owners, trying again later");
     }
 }
 

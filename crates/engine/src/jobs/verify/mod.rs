@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use meson_consensus::{DAMAGE_RUNBOOK, NodeId, ShardId};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::{Integrity, Verification, Verified};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
@@ -154,7 +153,7 @@ impl Verifier {
         .await;
     }
 
-    /// Fails if a node is down, or its release does not know the requests.
+    /// Fails if a node is down or out of service.
     async fn can_verify(&self, node: NodeId) -> Result<(), String> {
         let state = match self.node.reported_state(node) {
             None if node != self.node.consensus().node_id() => {
@@ -162,14 +161,12 @@ impl Verifier {
             }
             state => state,
         };
-        let state = state.ok_or_else(|| match self.node.peer_table().outages().remove(&node) {
-            Some(outage) => format!("it is out of service: {}", outage.reason),
-            None => "it is down".to_owned(),
-        })?;
-        if state.knows < ClusterVersion::VERIFICATION {
-            return Err(format!("it runs release {}", state.version));
-        }
-        Ok(())
+        state
+            .map(drop)
+            .ok_or_else(|| match self.node.peer_table().outages().remove(&node) {
+                Some(outage) => format!("it is out of service: {}", outage.reason),
+                None => "it is down".to_owned(),
+            })
     }
 
     async fn ask(&self, node: NodeId, check: Check) -> Result<Checked, String> {

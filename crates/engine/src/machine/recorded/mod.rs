@@ -22,7 +22,8 @@ use meson_consensus::{
 };
 
 use self::samples::samples;
-use super::{Positional, ShardMachine, command, positional, version::RELEASE};
+use super::migration::positional;
+use super::{Positional, ShardMachine, command, version::RELEASE};
 
 /// The release whose records have no field names.
 const POSITIONAL: &str = "0.0.0";

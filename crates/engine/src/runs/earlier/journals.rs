@@ -4,7 +4,6 @@ use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use meson_core::run::calls::entries_after;
 use meson_core::run::journal::Entry;
-use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use super::{ACTION, MAX_RUNS};
@@ -13,7 +12,7 @@ use crate::foundation::layout::ShardKey;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 shard_call! {
-    /// Returns the next entries of the journal of a run. `None`: the run does not exist. Needs cluster version 6.
+    /// Returns the next entries of the journal of a run. `None`: the run does not exist.
     pub(crate) struct ReadJournal {
         run: RunId,
         seen: u32,
@@ -52,12 +51,7 @@ pub(crate) async fn read(
     back: usize,
     seen: u32,
 ) -> Result<Vec<Entry>, EngineError> {
-    if back > MAX_RUNS
-        || node
-            .require(ClusterVersion::EARLIER_JOURNALS)
-            .await
-            .is_err()
-    {
+    if back > MAX_RUNS {
         return Ok(Vec::new());
     }
     let (mut next, mut owner) = (Some(run.clone()), None);

@@ -15,7 +15,6 @@ use meson_core::run::takeover::{Earlier, Found, takes_over};
 use meson_core::run::{
     MemoryRecords, Origin, Plan, Record, RecordKey, RecordsMut, RunHeader, RunState, RunStatus,
 };
-use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use super::ids::child_run_id;
@@ -41,7 +40,7 @@ fn refusal(reason: String, remedy: impl Into<String>) -> EngineError {
 }
 
 shard_call! {
-    /// Returns an ended run, if a run of this owner and residency may continue it. Needs cluster version 4.
+    /// Returns an ended run, if a run of this owner and residency may continue it.
     pub(crate) struct OpenEarlier {
         pub(crate) run: RunId,
         pub(crate) owner: Owner,
@@ -99,7 +98,7 @@ impl ShardCall for OpenEarlier {
 }
 
 shard_call! {
-    /// Returns the next records of a run, as they are stored. Empty: there are no more. Needs cluster version 4.
+    /// Returns the next records of a run, as they are stored. Empty: there are no more.
     struct ReadRecords {
         run: RunId,
         after: Option<RecordKey>,
@@ -214,7 +213,6 @@ pub(crate) async fn admit(
     if origin.repeat.is_empty() && origin.reuse.is_empty() {
         return Ok(());
     }
-    node.require(ClusterVersion::OBSERVED_READS).await?;
     let bytes = opened.definition;
     let earlier = node
         .definitions()

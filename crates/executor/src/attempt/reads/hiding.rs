@@ -10,7 +10,7 @@
 //! | other outside path | it exists, and the step has no secrets. With them, the step may have created it |
 //! | variable, deleted or changed path | never |
 //!
-//! A [`NameKey`] hides all other names. Before cluster version 6 there is none, and the record becomes wider instead.
+//! A [`NameKey`] hides all other names. If the coordinator has sent none, the record becomes wider instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;

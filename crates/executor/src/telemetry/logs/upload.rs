@@ -86,7 +86,7 @@ impl Upload {
             self.is_working.send_replace(response.is_ok());
             let error = match response {
                 Ok(response) if response.status().is_success() => return Ok(()),
-                // Release 0.2 does not know these streams.
+                // The step does not depend on these streams.
                 Ok(_) if matches!(self.stream, Stream::Order | Stream::Metrics) => return Ok(()),
                 Ok(response) => {
                     let status = response.status();

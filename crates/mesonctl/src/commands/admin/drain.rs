@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use meson_protocol::api::{ClusterView, Danger, DrainNode, Loss, PartKind, ShardView};
-use meson_protocol::survival::{Leaving, Missing};
 use serde_json::Value;
 
 use crate::api::client::Client;
@@ -14,8 +13,6 @@ const DRAIN_POLL: Duration = Duration::from_millis(200);
 /// Together 20 seconds.
 const DRAIN_POLLS: u32 = 100;
 const DANGER_POLL: Duration = Duration::from_secs(1);
-/// For this time, a coordinator of an earlier release shows a silent node as `up`.
-const REPORTS_EXPIRE: Duration = Duration::from_secs(3);
 /// Together the time for an election. A shard without a leader may still elect the drained node.
 const ELECTION_POLLS: u32 = 15;
 
@@ -75,50 +72,16 @@ pub(super) async fn warnings(
 }
 
 async fn losses(client: &Client) -> Result<Vec<Loss>, Failure> {
-    match client.get("/v1/cluster/losses", &[]).await {
-        // An earlier release lacks the route.
-        Err(failure) if failure.is_unknown_route() => Ok(Vec::new()),
-        losses => losses,
-    }
+    client.get("/v1/cluster/losses", &[]).await
 }
 
 /// Returns `None` if the node can stop. So can one that does not exist, for which the drain has the better error.
 async fn danger_of(client: &Client, node: u64) -> Result<Option<Danger>, Failure> {
-    let cluster = client.cluster().await?;
     let mut losses = losses(client).await?.into_iter();
     let loss = losses.find(|it| it.kind == PartKind::Node && it.nodes == [node]);
-    if let Some(danger) = loss.and_then(|it| it.danger) {
-        return Ok(Some(danger).filter(|it| !it.shards.is_empty()));
-    }
-    if let Some(danger) = danger_in_earlier_release(&cluster, node) {
-        return Ok(Some(danger));
-    }
-    tokio::time::sleep(REPORTS_EXPIRE).await;
-    Ok(danger_in_earlier_release(&client.cluster().await?, node))
-}
-
-/// Such a coordinator names repairs only in the text of its problems.
-fn danger_in_earlier_release(cluster: &ClusterView, node: u64) -> Option<Danger> {
-    let mut missing = Missing::default();
-    for other in &cluster.nodes {
-        let names_repair =
-            |it: &String| it.contains(&format!("node {} is being repaired", other.id));
-        if other.state == "down" || other.problem.is_some() {
-            missing.unreachable.insert(other.id);
-        } else if other.state == "draining" {
-            missing.drained.insert(other.id);
-        } else if cluster.problems.iter().any(names_repair) {
-            for shard in &cluster.shards {
-                missing
-                    .repairing
-                    .entry(shard.id)
-                    .or_default()
-                    .insert(other.id);
-            }
-        }
-    }
-    let shards = cluster.shards.iter().map(|it| (it.id, it.replicas.clone()));
-    Some(missing.danger(node, Leaving::Stop, shards)).filter(|it| !it.shards.is_empty())
+    Ok(loss
+        .and_then(|it| it.danger)
+        .filter(|it| !it.shards.is_empty()))
 }
 
 async fn wait_until_safe(client: &Client, node: u64) -> Result<(), Failure> {

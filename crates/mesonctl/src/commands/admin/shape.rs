@@ -198,21 +198,12 @@ pub(crate) async fn apply(
 ) -> Result<(), Failure> {
     let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
     let shape = text.and_then(|text| parse(&text));
-    let mut shape = shape
+    let shape = shape
         .map_err(|problem| Failure::input(format!("cannot use {}: {problem}", file.display())))?;
-    let present: ShapeView = client.get(PATH, &[]).await?;
-    if present.places.is_none() {
-        eprintln!("note: the cluster version is below 5, so pools and stores stay as they are");
-        shape.places = None;
-    }
-    let mut path = format!(
-        "{PATH}?dry_run={}&unconfine={}",
-        options.dry_run, options.unconfine
+    let path = format!(
+        "{PATH}?dry_run={}&unconfine={}&close_pools={}",
+        options.dry_run, options.unconfine, options.close_pools
     );
-    // Release 0.5 refuses this key.
-    if options.close_pools {
-        path.push_str("&close_pools=true");
-    }
     let plan: ShapePlan = client.put_json(&path, &shape).await?;
     let kept = (shape.places.as_ref().zip(plan.places.as_ref()))
         .map(|(stated, open)| open.pools_omitted_by(stated));

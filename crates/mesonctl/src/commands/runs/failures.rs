@@ -18,12 +18,7 @@ const MAX_CAUSES: usize = 8;
 /// Returns the causes of failed iterations if there are several or they made the run fail, each step after an empty line.
 pub(crate) async fn of_run(client: &Client, run: &RunView, verbose: bool) -> String {
     let mut failures = String::new();
-    let is_cause = |step: &String| match (&run.failed_because_of, &run.error) {
-        (Some(steps), _) => steps.contains(step),
-        // Coordinators of release 0.4 send only these words.
-        (None, Some(error)) => error.ends_with(" iterations failed"),
-        (None, None) => false,
-    };
+    let is_cause = |step: &String| run.failed_because_of.iter().flatten().any(|it| it == step);
     let failed = run.steps.iter().filter(|step| {
         let iterations = step.iterations.as_ref();
         iterations.is_some_and(|iterations| iterations.failed > u64::from(!is_cause(&step.name)))

@@ -142,9 +142,6 @@ pub(crate) async fn retry(client: &Client, args: RetryArgs, json: bool) -> Resul
         };
         return verdicts::print(client, &run, &ask, json).await;
     }
-    if !retry.reuse.is_empty() {
-        verdicts::require(client, "--reuse").await?;
-    }
     let path = format!("{}/retry", run_path(&run)?);
     let answer: RunRetried = client.post(&path, &retry).await?;
     if !json {

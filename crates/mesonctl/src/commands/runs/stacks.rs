@@ -13,7 +13,7 @@ use crate::output::show;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = HEARTBEAT_EVERY.saturating_mul(3);
-const NO_RESPONSE: &str = "no response: the task transfers files, or its executor is unreachable or older than release 0.4";
+const NO_RESPONSE: &str = "no response: the task transfers files, or its executor is unreachable ";
 
 #[derive(Debug, Args)]
 pub(crate) struct StacksArgs {

@@ -6,8 +6,7 @@ use std::time::Duration;
 use meson_core::run::RunCode;
 use meson_core::run::view::RunView;
 use meson_core::text::without_middle;
-use meson_core::version::ClusterVersion;
-use meson_protocol::api::{ClusterView, RunDetail, SubmitRun};
+use meson_protocol::api::{RunDetail, SubmitRun};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -56,26 +55,7 @@ impl FromArgs {
         request: &mut SubmitRun,
         code: RunCode,
     ) -> Result<(), Failure> {
-        if self.from.is_none() && code.is_empty() {
-            return Ok(());
-        }
-        let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-        if cluster
-            .version
-            .is_some_and(|it| it >= ClusterVersion::FROM_RUN.0)
-        {
-            request.code = code;
-        } else if self.from.is_some() {
-            return Err(Failure::input(
-                "cannot use --from: the cluster needs version 4 for it; ask its operator to run `mesonctl cluster upgrade`",
-            ));
-        }
-        let overrules = !self.repeat.is_empty() || !self.reuse.is_empty();
-        if overrules && cluster.version < Some(ClusterVersion::OBSERVED_READS.0) {
-            return Err(Failure::input(
-                "cannot use --repeat or --reuse: the cluster needs version 5 for them; ask its operator to run `mesonctl cluster upgrade`",
-            ));
-        }
+        request.code = code;
         let from = match &self.from {
             Some(name) => Some(
                 resolve_in(

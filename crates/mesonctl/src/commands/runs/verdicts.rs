@@ -1,24 +1,12 @@
 //! `--dry-run` of `mesonctl retry` and of `mesonctl run --from`.
 
 use meson_core::run::preview::{Fate, StepVerdict, Verdicts};
-use meson_core::version::ClusterVersion;
-use meson_protocol::api::{AskVerdicts, ClusterView};
+use meson_protocol::api::AskVerdicts;
 
 use crate::api::client::Client;
 use crate::api::paths::run_path;
 use crate::failure::Failure;
 use crate::output::show;
-
-/// Fails with a remedy for a cluster that does not know an option.
-pub(crate) async fn require(client: &Client, option: &str) -> Result<(), Failure> {
-    let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-    match cluster.version >= Some(ClusterVersion::OUTSIDE_READS.0) {
-        true => Ok(()),
-        false => Err(Failure::input(format!(
-            "cannot use {option}: the cluster needs version 6 for it; ask its operator to run `mesonctl cluster upgrade`"
-        ))),
-    }
-}
 
 pub(crate) async fn print(
     client: &Client,
@@ -26,7 +14,6 @@ pub(crate) async fn print(
     ask: &AskVerdicts,
     json: bool,
 ) -> Result<(), Failure> {
-    require(client, "--dry-run").await?;
     let path = format!("{}/verdicts", run_path(run)?);
     let verdicts: Verdicts = client.post(&path, ask).await?;
     show::print(json, &verdicts, |all| {

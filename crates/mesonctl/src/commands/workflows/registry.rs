@@ -153,8 +153,7 @@ pub(crate) async fn register(
     place.push(("workflow", compiled.definition.name.clone()));
     let bundle = compiled.upload(client, &place).await?.bundle;
     let request = DeployWorkflow {
-        definition: crate::commands::workflows::compile::readable(client, compiled.definition)
-            .await?,
+        definition: compiled.definition,
         bundle,
         note,
     };

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::RunId;
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::ClusterView;
 use meson_protocol::shell::{self, Receiver};
 
@@ -15,7 +14,6 @@ use crate::failure::Failure;
 pub(crate) struct Shell {
     /// `None`: the coordinator is not `mesond dev`.
     folder: Option<PathBuf>,
-    version: Option<u32>,
     variables: BTreeMap<String, String>,
 }
 
@@ -31,20 +29,15 @@ impl Shell {
         let mut variables = imported.unwrap_or_else(|| own.collect());
         variables.retain(|name, _| shell::is_passed(name));
         let folder = cluster.shells.map(PathBuf::from);
-        Ok(Self {
-            folder,
-            version: cluster.version,
-            variables,
-        })
+        Ok(Self { folder, variables })
     }
 
     /// Returns the field `variables_of` for a request whose run has no id yet.
     pub(crate) fn lend(&self) -> Result<Option<RunId>, Failure> {
-        let is_known = self.folder.is_some() && self.version >= Some(ClusterVersion::COMMANDS.0);
         let id = format!("client-{:016x}", rand::random::<u64>())
             .parse()
             .ok();
-        let id = id.filter(|_| is_known);
+        let id = id.filter(|_| self.folder.is_some());
         id.iter().try_for_each(|it| self.give(Receiver::Run(it)))?;
         Ok(id)
     }

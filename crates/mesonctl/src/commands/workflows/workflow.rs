@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use meson_core::definition::Replication;
 use meson_core::run::MAX_TAGS;
-use meson_dsl::{DrawOptions, RENAMED_ARGUMENT, Warning};
+use meson_dsl::DrawOptions;
 use meson_protocol::api::{AskVerdicts, RunAccepted, StartRun, SubmitRun};
 use meson_protocol::shell::Receiver;
 use serde_json::json;
@@ -109,12 +109,7 @@ pub(crate) async fn check(
         _ => prepare(client, file, params, false).await?.0,
     };
     if json {
-        // A file that an earlier release has accepted without warnings keeps its empty list.
-        let is_renamed = |warning: &Warning| warning.code == RENAMED_ARGUMENT;
-        let (renamed, others): (Vec<_>, Vec<_>) =
-            compiled.warnings.into_iter().partition(is_renamed);
-        warn(&renamed);
-        let warnings: Vec<String> = others.iter().map(ToString::to_string).collect();
+        let warnings: Vec<String> = compiled.warnings.iter().map(ToString::to_string).collect();
         let files: Vec<String> = compiled
             .files
             .iter()
@@ -255,9 +250,7 @@ pub(crate) async fn send(
         key,
         variables_of,
         pause_before: options.pause_before.clone(),
-        ..SubmitRun::new(
-            crate::commands::workflows::compile::readable(client, compiled.definition).await?,
-        )
+        ..SubmitRun::new(compiled.definition)
     };
     options
         .from

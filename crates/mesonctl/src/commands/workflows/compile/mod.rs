@@ -12,9 +12,7 @@ use meson_artifacts::bundle::{self, Packing};
 use meson_artifacts::project::{Project, is_large};
 use meson_core::definition::{Definition, Step, StepKind};
 use meson_core::run::RunCode;
-use meson_core::version::ClusterVersion;
 use meson_dsl::{Compiled, History, Options, Warning, compile_path};
-use meson_protocol::api::ClusterView;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -79,16 +77,10 @@ pub(crate) async fn compile(
     params: Option<&[(String, String)]>,
     has_key: bool,
 ) -> Result<Workflow, Failure> {
-    if let Some((file, name)) = python_file(file).filter(|(file, _)| !is_language(file)) {
+    if let Some((file, name)) = python_file(file) {
         let request =
             json!({ "file": file, "workflow": name, "params": params, "has_key": has_key });
-        let answer = python::ask(&request)?;
-        let workflow = answer.map(packed).ok_or_else(|| {
-            Failure::input(format!(
-                "cannot compile {file}: there is no python3, version 3.9 or later, in the PATH; activate the environment of your project"
-            ))
-        })?;
-        return validated(workflow);
+        return validated(with_python(Path::new(file), &request)?);
     }
     let compiled = compile_language(client, file).await?;
     let folder = file.parent().filter(|it| !it.as_os_str().is_empty());
@@ -102,17 +94,10 @@ pub(crate) async fn compile(
             "files": compiled.files.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
             "listed": compiled.listed.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
         });
-        if let Some(answer) = python::ask(&request)? {
-            let warnings = compiled.warnings;
-            return Ok(Workflow {
-                warnings,
-                ..packed(answer)
-            });
-        }
-        eprintln!(
-            "warning: without python3 in the PATH, mesonctl finds only modules beside the scripts, and ignores changes of \
-             local packages"
-        );
+        return Ok(Workflow {
+            warnings: compiled.warnings,
+            ..with_python(file, &request)?
+        });
     }
     Ok(Workflow {
         definition: compiled.definition,
@@ -126,12 +111,14 @@ pub(crate) async fn compile(
     })
 }
 
-/// Returns whether a file with the ending of Python is in the workflow language, which has no imports.
-fn is_language(file: &str) -> bool {
-    let text = std::fs::read_to_string(file).unwrap_or_default();
-    let text = text.trim_start_matches('\u{feff}');
-    let starts = |word: &str| text.lines().any(|line| line.starts_with(word));
-    text.contains("workflow(") && !starts("import ") && !starts("from ")
+/// Lets Python compile a workflow, or add the modules and packages of its steps.
+fn with_python(file: &Path, request: &Value) -> Result<Workflow, Failure> {
+    python::ask(request)?.map(packed).ok_or_else(|| {
+        Failure::input(format!(
+            "cannot compile {}: there is no python3, version 3.9 or later, in the PATH; activate the environment of your project",
+            file.display()
+        ))
+    })
 }
 
 fn installs_packages(definition: &Definition) -> bool {
@@ -159,27 +146,6 @@ pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
             _folder: folder,
         },
     }
-}
-
-/// Returns a definition that the cluster can read. Coordinators of release 0.2 do not know graphs.
-pub(crate) async fn readable(
-    client: &Client,
-    definition: Definition,
-) -> Result<Definition, Failure> {
-    if !definition.has_graphs() {
-        return Ok(definition);
-    }
-    let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-    if cluster
-        .version
-        .is_none_or(|it| it >= ClusterVersion::GRAPHS.0)
-    {
-        return Ok(definition);
-    }
-    eprintln!(
-        "warning: some steps wait longer than necessary, because the cluster needs version 3 for graphs; ask its operator to run `mesonctl cluster upgrade`"
-    );
-    Ok(definition.without_graphs())
 }
 
 /// Checks the definition as a coordinator does.
@@ -253,18 +219,6 @@ impl Workflow {
         client: &Client,
         place: &[(&'static str, String)],
     ) -> Result<Uploaded, Failure> {
-        // A coordinator of an earlier release would ignore the new fields, and store confined data anywhere.
-        if self.definition.needs() >= ClusterVersion::RESIDENCY {
-            let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-            if cluster
-                .version
-                .is_some_and(|it| it < ClusterVersion::RESIDENCY.0)
-            {
-                return Err(Failure::input(
-                    "cannot use the workflow: the cluster needs version 4 for one of its features, such as `residency` or a search over names with dots or dashes; ask its operator to run `mesonctl cluster upgrade`",
-                ));
-            }
-        }
         if let Source::Packed { uploads, .. } = &self.source {
             for file in uploads {
                 let content = arguments::read(file).await?;

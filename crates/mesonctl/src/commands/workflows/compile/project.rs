@@ -61,15 +61,10 @@ pub(super) async fn upload(
     match bundle::pack_project(project).map_err(not_packed)? {
         Some(whole) => {
             let digest = put_bundle(client, whole, place).await?;
-            // A coordinator of release 0.4 lacks the route, which needs no warning.
-            if matches!(failure, Failure::Unreachable(_)) {
-                eprintln!("warning: the project was sent as a whole: {failure}");
-            }
+            eprintln!("warning: the project was sent as a whole: {failure}");
             Ok(digest)
         }
-        None => Err(failure.and(
-            "a project above 16 MB, compressed, needs cluster version 5 and the object store",
-        )),
+        None => Err(failure.and("a project above 16 MB, compressed, needs the object store")),
     }
 }
 

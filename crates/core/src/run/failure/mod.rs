@@ -1,13 +1,14 @@
 //! The failure of an attempt, as inputs, events and records contain it.
 
+mod migration;
+
 use serde::{Deserialize, Serialize};
 
+use self::migration::cause_in_message;
 use crate::ids::{RunId, TaskId};
 
-/// Release 0.4 does not count an infrastructure failure with these words.
-const DISPLACED: &str = "displaced by ";
-/// Precedes the message of [`FailureCause::NotStarted`] wherever release 0.4 may read it.
-const FREE_IN_0_4: &str = "displaced by other work: ";
+/// Executors and brokers of release 0.6 put this before the message of [`FailureCause::NotStarted`].
+const WORDS_OF_0_6: &str = "displaced by other work: ";
 
 /// Why an attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +19,7 @@ pub struct Failure {
     pub message: String,
     /// False if another attempt would fail too, for example because a file is missing.
     pub retryable: bool,
-    /// `None`: the form of release 0.4. Read it with [`Failure::cause()`].
+    /// `None`: it was stored before cluster version 5. Read it with [`Failure::cause()`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<FailureCause>,
 }
@@ -37,17 +38,15 @@ impl Failure {
         }
     }
 
-    /// Returns a failure with the cause [`FailureCause::NotStarted`], to be sent to a coordinator. Release 0.4 does not
-    /// read causes, so the message begins with words that have the same effect there.
+    /// Returns a failure with the cause [`FailureCause::NotStarted`].
     pub fn not_started(message: &str) -> Self {
-        let message = format!("{FREE_IN_0_4}{message}");
         Self::new(FailureClass::Infrastructure, message).because(FailureCause::NotStarted)
     }
 
-    /// Removes the words that [`Failure::not_started`] has added for release 0.4.
-    pub fn remove_words_for_0_4(&mut self) {
+    /// Removes the words that release 0.6 adds to a message.
+    pub fn remove_words_of_0_6(&mut self) {
         if self.cause == Some(FailureCause::NotStarted) {
-            self.message = self.message.replacen(FREE_IN_0_4, "", 1);
+            self.message = self.message.replacen(WORDS_OF_0_6, "", 1);
         }
     }
 
@@ -63,7 +62,7 @@ impl Failure {
     }
 
     pub fn cause(&self) -> FailureCause {
-        let cause = self.cause.clone().or_else(|| self.cause_in_0_4());
+        let cause = self.cause.clone().or_else(|| cause_in_message(self));
         cause.unwrap_or(FailureCause::Other)
     }
 
@@ -79,38 +78,6 @@ impl Failure {
         match self.cause() {
             FailureCause::Exit(code) => Some(code),
             _ => None,
-        }
-    }
-
-    /// Reads the words of releases up to 0.4. The effect of stored events depends on them.
-    fn cause_in_0_4(&self) -> Option<FailureCause> {
-        if self.class == FailureClass::Infrastructure
-            && let Some((_, rest)) = self.message.split_once(DISPLACED)
-        {
-            let by = rest.split(',').next().and_then(|it| it.parse().ok());
-            return Some(
-                by.map(Box::new)
-                    .map_or(FailureCause::NotStarted, FailureCause::Preempted),
-            );
-        }
-        if let Some(rest) = self.message.strip_prefix("exit status ") {
-            let code = rest.split(|it: char| !it.is_ascii_digit()).next()?;
-            return code.parse().ok().map(FailureCause::Exit);
-        }
-        let is_killed = self.message.contains("killed by signal SIGKILL");
-        is_killed.then_some(FailureCause::Signal(9))
-    }
-
-    /// Removes the cause, and words the message so that the failure counts as it does with the cause.
-    pub(super) fn write_as_0_4(&mut self) {
-        let is_free = self.is_free();
-        self.cause = None;
-        if is_free && !self.is_free() {
-            self.message.insert_str(0, FREE_IN_0_4);
-            let end = self.message.floor_char_boundary(Self::MAX_MESSAGE_BYTES);
-            self.message.truncate(end);
-        } else if !is_free && self.is_free() {
-            self.message = self.message.replace(DISPLACED, "displaced-by ");
         }
     }
 }
@@ -161,15 +128,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn not_started_is_free_also_without_its_cause() {
-        let mut failure = Failure::not_started("no room");
-        let in_0_4 = Failure {
-            cause: None,
-            ..failure.clone()
-        };
-        assert_eq!(in_0_4.message, "displaced by other work: no room");
-        assert!(in_0_4.is_free());
-        failure.remove_words_for_0_4();
+    fn words_of_release_0_6_are_removed() {
+        let mut failure = Failure::not_started("displaced by other work: no room");
+        failure.remove_words_of_0_6();
         assert_eq!(failure.message, "no room");
         assert!(failure.is_free());
     }

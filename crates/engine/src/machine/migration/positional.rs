@@ -10,7 +10,7 @@ use meson_core::version::ClusterVersion;
 use rmpv::Value;
 
 use self::Shape::{Enum, Items, Plain, Struct, Values};
-use super::command::{self, Command};
+use crate::machine::command::{self, Command};
 
 /// The first byte of each record.
 const FORMAT: u8 = 1;
@@ -66,7 +66,7 @@ fn event(bytes: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 /// Translates a command. Only the events in it have no field names.
-pub(super) fn command(bytes: &[u8]) -> Result<Vec<u8>, String> {
+pub(in crate::machine) fn command(bytes: &[u8]) -> Result<Vec<u8>, String> {
     let mut command: Command = command::decode(bytes).map_err(text)?;
     if let Command::RunEvents { events, .. } = &mut command {
         for stored in events {

@@ -3,13 +3,10 @@
 //! An artifact whose run is deleted stays without an owner, until an artifact with its name and id replaces it.
 
 use futures::future::try_join_all;
-use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::foundation::error::EngineError;
-use crate::machine::{
-    ArtifactEntry, Change, Command, Entry, OwnedArtifact, Reader, stored_version,
-};
+use crate::machine::{ArtifactEntry, Change, Command, Entry, OwnedArtifact, Reader};
 use crate::routing::Leader;
 use crate::runs::summary;
 
@@ -24,14 +21,12 @@ impl Entry for OwnersAreAssigned {
     const TABLE: &'static str = "artifact-owners/";
 }
 
-pub(super) async fn assign(leader: &Leader) -> Result<(), EngineError> {
-    let reader = Reader::local(&leader.shard).await?;
-    let is_done = reader.entry::<OwnersAreAssigned>("")?.is_some();
-    drop(reader);
-    // A new shard has no version yet, and may get an older one.
-    if is_done || stored_version(&leader.shard).await? < Some(ClusterVersion::OWNERS) {
-        return Ok(());
-    }
+pub(super) fn is_due(reader: &Reader) -> Result<bool, EngineError> {
+    Ok(reader.entry::<OwnersAreAssigned>("")?.is_none()
+        && !reader.artifacts(None, None, 1)?.is_empty())
+}
+
+pub(super) async fn assign_owners(leader: &Leader) -> Result<(), EngineError> {
     let mut after = None;
     loop {
         let page = leader.read().await?.artifacts(None, after.as_ref(), PAGE)?;

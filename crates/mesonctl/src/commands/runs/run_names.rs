@@ -1,7 +1,5 @@
 //! Asks a coordinator for the run that a short id, `last` or an alias names.
 
-mod release_5;
-
 use meson_protocol::api::FoundRun;
 
 use crate::api::client::Client;
@@ -52,12 +50,7 @@ pub(crate) async fn resolve_in(
     ];
     query.extend(workflow.map(|it| ("workflow", it.to_owned())));
     query.extend(script.map(|it| ("script", it.to_owned())));
-    let FoundRun { id, missing } = match client.get("/v1/run-name", &query).await {
-        Err(failure) if failure.is_unknown_route() => {
-            return release_5::resolve(client, name, workflow).await;
-        }
-        found => found?,
-    };
+    let FoundRun { id, missing } = client.get("/v1/run-name", &query).await?;
     if let Some(shard) = missing.first() {
         eprintln!(
             "warning: {name} may mean a run in an unavailable shard: {}",
