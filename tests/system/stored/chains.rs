@@ -7,7 +7,7 @@ use meson_tests::find_step;
 use super::site::Site;
 
 /// Downloads the files of a script, and returns one of them.
-fn written(site: &Site, run: &str, step: &str, file: &str) -> String {
+pub(super) fn written(site: &Site, run: &str, step: &str, file: &str) -> String {
     let folder = format!("{run}-{step}");
     site.mesonctl(&["fetch", run, step, "--to", &folder]);
     fs::read_to_string(site.path(&folder).join(file)).unwrap()

@@ -1,17 +1,30 @@
 //! Checks that recorded data is complete and can be used. `crates/engine/tests/record` has its workflows.
 
+use std::fs;
+
+use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
 use meson_tests::{DEADLINE, find_step, root, wait_for};
 use serde_json::Value;
 
 use super::site::Site;
-use super::{artifacts, chains, continued, dynamic, training};
+use super::{artifacts, chains, continued, dynamic, scripts, training};
 
 /// Fields whose values are not stored: sentences for people, and the node that answers.
 const NOT_STORED: [&str; 3] = ["text", "why", "coordinator"];
 
-pub(super) fn everything_is_there(site: &mut Site) {
+/// Waits until the nodes have risen to `version` by themselves, and checks what they return about the recorded data.
+pub(super) fn opens(site: &mut Site, version: ClusterVersion) {
     site.wait_until_ready();
+    site.reaches(version);
     answers_are_the_same(site);
+    if site.recorded["runs"]["registered"].is_string() {
+        schedule_continues(site);
+    }
+}
+
+/// Finishes the work in progress, and uses each kind of recorded data.
+pub(super) fn everything_is_there(site: &Site) {
     runs_continue(site);
     if site.recorded["runs"]["registered"].is_string() {
         automation_continues(site);
@@ -33,6 +46,12 @@ pub(super) fn everything_is_there(site: &mut Site) {
         chains::chain_continues(site);
         dynamic::timer_ends_and_race_keeps_its_order(site);
         dynamic::declared_types_convert_parameters(site);
+    }
+    if site.recorded["runs"]["refused"].is_string() {
+        refused_start_is_retried(site);
+        store_keeps_its_identity(site);
+        scripts::hashed_names_are_compared(site);
+        scripts::command_resumes_with_its_files(site);
     }
 }
 
@@ -102,18 +121,36 @@ fn runs_continue(site: &Site) {
     assert_eq!(site.mesonctl(&["logs", run, "read"]), "weights\n1,2\n");
 }
 
+fn schedule_continues(site: &Site) {
+    wait_for("a scheduled run", DEADLINE, || {
+        let runs = site.json(&["runs", "--workflow", "tick", "--limit", "1"]);
+        let created = runs["items"][0]["created_at"]
+            .as_str()?
+            .parse::<Timestamp>();
+        (created.unwrap() >= site.unpacked_at).then_some(())
+    });
+}
+
+fn refused_start_is_retried(site: &Site) {
+    let run = site.run("refused");
+    site.set_secret("lost", "new key");
+    site.mesonctl(&["retry", run]);
+    site.succeeds(run);
+    assert_eq!(site.mesonctl(&["logs", run, "count"]), "5 7\n");
+}
+
+/// The store is at another URL than in the recording.
+fn store_keeps_its_identity(site: &Site) {
+    let file = fs::read(site.path("store/store.json")).unwrap();
+    assert_eq!(Some(file), site.store_identity);
+}
+
 fn automation_continues(site: &Site) {
     let token = |name: &str| site.token(name);
     let status = |token, run| site.mesonctl_as(token, &["status", site.run(run)]).status;
     assert!(status(token("author"), "registered").success());
     assert!(!status(token("revoked"), "registered").success());
     assert!(!status(token("author"), "deleted").success());
-
-    let newest = |workflow| site.json(&["runs", "--workflow", workflow])["items"][0]["id"].clone();
-    let before = newest("tick");
-    wait_for("a scheduled run", DEADLINE, || {
-        (newest("tick") != before).then_some(())
-    });
 
     assert_eq!(
         site.json(&["run", "report", "--key", "once", "--tag", "team=ads"])["id"],

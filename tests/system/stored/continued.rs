@@ -28,7 +28,7 @@ pub(super) fn waiting_runs_take_over(site: &Site) {
 }
 
 /// Waits for the success of a command, and returns the file that it has written.
-fn model(site: &Site, run: &str) -> String {
+pub(super) fn model(site: &Site, run: &str) -> String {
     site.succeeds(run);
     site.mesonctl(&["fetch", run, "--to", run]);
     fs::read_to_string(site.path(run).join("model.txt")).unwrap()

@@ -7,9 +7,11 @@ mod artifacts;
 mod chains;
 mod checks;
 mod continued;
+mod deployments;
 mod dynamic;
 mod regions;
 mod residency;
+mod scripts;
 mod site;
 mod training;
 mod upkeep;
@@ -18,13 +20,16 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use meson_tests::{DEADLINE, wait_for};
+use meson_core::version::ClusterVersion;
+use meson_tests::{DEADLINE, amount, wait_for};
 
-use self::checks::{answers_are_the_same, everything_is_there};
-use self::site::{Site, files, releases};
+use self::checks::{answers_are_the_same, everything_is_there, opens};
+use self::site::{Site, files, releases_since, sampled};
 
 /// The release whose data needs a conversion.
 const POSITIONAL: &str = "0.0.0";
+/// The first release with `mesonctl backup`.
+const FIRST_BACKUP: &str = "0.2.0";
 const ORIGINAL: &str = "coordinator/shards/node";
 const JOURNAL: &str = "coordinator/shards/node/db/0.jnl";
 
@@ -51,11 +56,15 @@ fn refused(site: &mut Site) -> (Option<i32>, String) {
 
 #[test]
 fn data_folder_of_each_release_continues() {
-    for release in releases() {
+    for (release, is_sample) in sampled(releases_since(POSITIONAL)) {
         let mut site = Site::unpack(&release);
         let original = files(&site.path(ORIGINAL));
         site.start(1);
-        everything_is_there(&mut site);
+        opens(&mut site, ClusterVersion::NEWEST);
+        if !is_sample {
+            continue;
+        }
+        everything_is_there(&site);
         site.kill();
         site.start(1);
         site.wait_until_ready();
@@ -68,17 +77,41 @@ fn data_folder_of_each_release_continues() {
 
 #[test]
 fn backup_of_each_release_continues() {
-    // Earlier releases had no backups.
-    let is_later = |release: &String| ![POSITIONAL, "0.1.0"].contains(&release.as_str());
-    for release in releases().into_iter().filter(is_later) {
+    for release in releases_since(FIRST_BACKUP) {
         let mut site = Site::unpack(&release);
         site.configure("restored", &[]);
         site.restore(2, "backup");
         site.start(2);
-        everything_is_there(&mut site);
+        opens(&mut site, ClusterVersion::NEWEST);
+        // The next test uses the restored data in each run.
+        if amount(false, true) {
+            everything_is_there(&site);
+        }
     }
 }
 
+#[test]
+fn backup_of_one_node_continues_as_a_cluster() {
+    let samples = sampled(releases_since(FIRST_BACKUP)).filter(|(_, is_sample)| *is_sample);
+    for (release, _) in samples {
+        let mut site = Site::unpack(&release);
+        site.create_certificates();
+        continues_on_three_nodes(&mut site, "backup");
+    }
+}
+
+fn continues_on_three_nodes(site: &mut Site, backup: &str) {
+    site.configure("data-{node}", &[4, 5, 6]);
+    for node in 4..=6 {
+        site.restore(node, backup);
+        site.start(node);
+    }
+    opens(site, ClusterVersion::FLOOR);
+    everything_is_there(site);
+    site.upgrade();
+}
+
+/// No release has made a backup at cluster version 1. Only the conversion writes one.
 #[test]
 fn cluster_continues_from_one_converted_node() {
     let mut site = Site::unpack(POSITIONAL);
@@ -88,14 +121,7 @@ fn cluster_continues_from_one_converted_node() {
     assert_eq!(code, Some(2), "{message}");
     assert!(message.contains("mesond restore"), "{message}");
 
-    site.configure("data-{node}", &[4, 5, 6]);
-    for node in 4..=6 {
-        site.restore(node, "coordinator/converted-backup");
-        site.start(node);
-    }
-    everything_is_there(&mut site);
-    site.mesonctl(&["cluster", "upgrade"]);
-    site.mesonctl(&["limit", "set", "warehouse", "1"]);
+    continues_on_three_nodes(&mut site, "coordinator/converted-backup");
 }
 
 #[test]

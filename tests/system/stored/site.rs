@@ -10,11 +10,14 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::UNIX_EPOCH;
 
+use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
 use meson_launcher::machines::Placement;
 use meson_launcher::{Group, Process, config, run};
 use meson_tests::pool::AGENT_CPUS;
-use meson_tests::{DEADLINE, binaries, free_port, programs, root, wait_for};
+use meson_tests::{DEADLINE, amount, binaries, free_port, programs, root, text, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -32,29 +35,29 @@ fn free_address(machine: Ipv4Addr) -> String {
     format!("{machine}:{}", free_port())
 }
 
-/// Returns the versions of all recorded releases.
-pub(super) fn releases() -> Vec<String> {
+/// Returns the versions of the recorded releases from this one on, the oldest first.
+pub(super) fn releases_since(first: &str) -> Vec<String> {
     let entries = fs::read_dir(recorded()).unwrap().map(Result::unwrap);
     let folders = entries.filter(|entry| entry.path().is_dir());
-    let releases: Vec<_> = folders
-        .map(|it| it.file_name().into_string().unwrap())
-        .collect();
-    assert!(releases.len() >= 3, "{releases:?}");
-    releases
+    let mut releases = Vec::from_iter(folders.map(|it| it.file_name().into_string().unwrap()));
+    releases.sort_by_key(|it| Vec::from_iter(it.split('.').map(|it| it.parse::<u32>().unwrap())));
+    releases.split_off(releases.iter().position(|it| it == first).unwrap())
 }
 
-/// Returns the versions of the releases that have recorded a cluster.
-pub(super) fn releases_with_cluster() -> Vec<String> {
-    let mut releases = releases();
-    releases.retain(|it| !["0.0.0", "0.1.0", "0.2.0"].contains(&it.as_str()));
-    assert!(!releases.is_empty());
-    releases
+/// Marks the releases for the checks that take long: the oldest and the newest one, and in the long tests all.
+pub(super) fn sampled(releases: Vec<String>) -> impl Iterator<Item = (String, bool)> {
+    let ends = [0, releases.len() - 1];
+    let releases = releases.into_iter().enumerate();
+    releases.map(move |(index, it)| (it, amount(ends.contains(&index), true)))
 }
 
 pub(super) struct Site {
     pub(super) release: String,
-    /// The content of `answers.json` or `cluster.json`.
+    /// The content of `answers.json`, `deployments.json` or `cluster.json`.
     pub(super) recorded: Value,
+    pub(super) unpacked_at: Timestamp,
+    /// The recorded file `store.json`. `None`: the release has not written one.
+    pub(super) store_identity: Option<Vec<u8>>,
     servers: Group,
     /// The addresses of the coordinators' machines.
     machines: Vec<Ipv4Addr>,
@@ -70,6 +73,13 @@ impl Site {
     /// Unpacks the coordinator without a cluster, and configures it.
     pub(super) fn unpack(release: &str) -> Self {
         let mut site = Self::new(release, "coordinator.tar.gz", "answers.json");
+        site.configure("coordinator", &[]);
+        site
+    }
+
+    /// Unpacks the coordinator with the registered workflows, and configures it.
+    pub(super) fn unpack_deployments(release: &str) -> Self {
+        let mut site = Self::new(release, "deployments.tar.gz", "deployments.json");
         site.configure("coordinator", &[]);
         site
     }
@@ -91,6 +101,15 @@ impl Site {
         let mut site = Self {
             release: release.to_owned(),
             recorded: serde_json::from_slice(&answers).unwrap(),
+            unpacked_at: Timestamp(
+                UNIX_EPOCH
+                    .elapsed()
+                    .unwrap()
+                    .as_millis()
+                    .try_into()
+                    .unwrap(),
+            ),
+            store_identity: fs::read(folder.path().join("store/store.json")).ok(),
             servers: Group::placed(folder.path(), placement.unwrap()),
             machines: Vec::new(),
             members: Vec::new(),
@@ -132,14 +151,17 @@ impl Site {
     fn start_pool(&mut self) {
         let master = (self.servers.add("master", &[]).unwrap(), free_port()).into();
         self.master = format!("http://{master}");
-        self.servers.add("agent", &[]).unwrap();
-        let resources = format!("cpus:{AGENT_CPUS};mem:100000;disk:100000");
         let mut master = programs().master(master, &self.path("master"));
         master.arg("--allocation_interval=200ms");
-        let agent = programs().agent(&self.master, &resources, &self.path("agent"));
-        for (name, mut command) in [("master", master), ("agent", agent)] {
-            self.servers.start(name, &mut command).unwrap();
-        }
+        self.servers.start("master", &mut master).unwrap();
+        self.start_agent("agent");
+    }
+
+    pub(super) fn start_agent(&mut self, name: &str) {
+        self.servers.add(name, &[]).unwrap();
+        let resources = format!("cpus:{AGENT_CPUS};mem:100000;disk:100000");
+        let mut agent = programs().agent(&self.master, &resources, &self.path(name));
+        self.servers.start(name, &mut agent).unwrap();
     }
 
     fn machine(&self, node: u64) -> &'static str {
@@ -267,6 +289,20 @@ impl Site {
         });
     }
 
+    /// Waits until the cluster has this version. Fails if it has a later one.
+    pub(super) fn reaches(&self, version: ClusterVersion) {
+        let reached = wait_for(&format!("cluster version {version}"), DEADLINE, || {
+            let found = self.json(&["cluster", "status"])["version"].as_u64();
+            found.filter(|it| *it >= version.0.into())
+        });
+        assert_eq!(reached, u64::from(version.0));
+    }
+
+    pub(super) fn upgrade(&self) {
+        self.mesonctl(&["cluster", "upgrade"]);
+        self.reaches(ClusterVersion::NEWEST);
+    }
+
     /// Sends SIGKILL to all coordinators.
     pub(super) fn kill(&mut self) {
         for machine in NODES {
@@ -307,6 +343,16 @@ impl Site {
         run(command.current_dir(self.path(folder))).unwrap()
     }
 
+    pub(super) fn set_secret(&self, name: &str, value: &str) {
+        fs::write(self.path("value"), value).unwrap();
+        let mut set = self.command(self.admin(), &["secret", "set", name]);
+        let output = set
+            .stdin(fs::File::open(self.path("value")).unwrap())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{}", text(&output));
+    }
+
     pub(super) fn json(&self, arguments: &[&str]) -> Value {
         serde_json::from_str(&self.mesonctl(&[arguments, &["--json"]].concat())).unwrap()
     }
@@ -344,11 +390,16 @@ impl Site {
         assert!(is_reused, "{step}: {found:?}");
     }
 
-    /// Waits for the end of a run, which must succeed.
-    pub(super) fn succeeds(&self, run: &str) -> Value {
-        let ended = wait_for(&format!("{run} ends"), DEADLINE, || {
+    /// Waits for the end of a run, and returns its status.
+    pub(super) fn ended(&self, run: &str) -> Value {
+        wait_for(&format!("{run} ends"), DEADLINE, || {
             Some(self.json(&["status", run])).filter(|it| !it["finished_at"].is_null())
-        });
+        })
+    }
+
+    /// Does the same for a run that must succeed.
+    pub(super) fn succeeds(&self, run: &str) -> Value {
+        let ended = self.ended(run);
         assert_eq!(ended["state"], "succeeded", "{ended:#}");
         ended
     }
