@@ -18,3 +18,12 @@ pub fn without_middle(error: &str, bytes: usize) -> Cow<'_, str> {
 pub fn shell_word(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
+
+/// Returns `text` as one word of a command that a user reads. A plain word gets no quotes.
+pub fn readable_shell_word(text: &str) -> String {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./=,:@+%".contains(it);
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => shell_word(text),
+    }
+}

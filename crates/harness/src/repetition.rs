@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use meson_core::text::shell_word;
+use meson_core::text::readable_shell_word;
 
 /// Returns these arguments of the process as a line for a shell, with the seed, and without the values of secrets and tokens.
 pub(crate) fn command(arguments: &[String], seed: u64) -> String {
@@ -38,16 +38,8 @@ pub(crate) fn command(arguments: &[String], seed: u64) -> String {
     words.extend(rest.iter().map(String::as_str));
     format!(
         "{program} {}",
-        Vec::from_iter(words.into_iter().map(quoted_if_needed)).join(" ")
+        Vec::from_iter(words.into_iter().map(readable_shell_word)).join(" ")
     )
-}
-
-pub(crate) fn quoted_if_needed(word: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./=,:@+%".contains(it);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => shell_word(word),
-    }
 }
 
 #[cfg(test)]

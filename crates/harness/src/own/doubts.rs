@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meson_core::text::readable_shell_word;
+
 use super::aim::{Habits, Place};
 use super::compare::{Comparison, Files, Unclear, Why};
 use crate::history::verdicts::{Doubt, Fails, Likeness, Reaction, WorkflowVerdict};
-use crate::repetition::quoted_if_needed;
 use crate::settings::OwnWorkflows;
 
 /// The results that a sentence names.
@@ -150,8 +151,8 @@ fn ignoring(results: &[&Unclear], condition: &str) -> String {
             .filter(|it| !it.is_empty()),
     );
     let option = |name: &&str| match name.starts_with('-') {
-        true => format!(" --ignore={}", quoted_if_needed(name)),
-        false => format!(" --ignore {}", quoted_if_needed(name)),
+        true => format!(" --ignore={}", readable_shell_word(name)),
+        false => format!(" --ignore {}", readable_shell_word(name)),
     };
     let options = String::from_iter(names.iter().take(MOST_IGNORED).map(option));
     match names.len() {

@@ -1,12 +1,12 @@
 //! The verdicts on the user's layout and workflows, as rows for the terminal and the page.
 
 use comfy_table::{ContentArrangement, Table, presets::NOTHING};
+use meson_core::text::readable_shell_word;
 use meson_protocol::survival;
 
 use crate::history::verdicts::{
     Coverage, PartVerdict, Reaction, RunEnd, Verdicts, WorkflowVerdict, short_name,
 };
-use crate::repetition::quoted_if_needed;
 use crate::scenarios::Outcome;
 
 pub(super) const LAYOUT_HEAD: [&str; 3] = ["without", "what stops", "test"];
@@ -157,7 +157,7 @@ pub(super) const MISTAKE: &str = "MISTAKE";
 fn accepting(names: &[String]) -> String {
     let options = names
         .iter()
-        .map(|it| format!(" --accept {}", quoted_if_needed(it)));
+        .map(|it| format!(" --accept {}", readable_shell_word(it)));
     format!("if this is intended, add{}", String::from_iter(options))
 }
 

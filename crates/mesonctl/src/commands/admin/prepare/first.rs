@@ -42,18 +42,6 @@ fn quoted(text: &str) -> Value {
     text.into()
 }
 
-/// Returns a path as one word of a shell.
-pub(super) fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    match text
-        .bytes()
-        .all(|it| it.is_ascii_alphanumeric() || b"/._-:".contains(&it))
-    {
-        true => text,
-        false => format!("'{}'", text.replace('\'', "'\\''")),
-    }
-}
-
 fn store_url(store: &str) -> Result<String, String> {
     match store.split_once("://") {
         None if store.starts_with('/') => Ok(format!("file://{store}")),

@@ -18,6 +18,7 @@ mod running;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use meson_core::text::readable_shell_word;
 use serde::Serialize;
 
 use self::folder::Folder;
@@ -142,7 +143,7 @@ impl Outcome {
                 format!(
                     "  ssh root@{} mesond install - < {}",
                     it.host,
-                    first::shell_word(&it.file)
+                    readable_shell_word(&it.file.to_string_lossy())
                 )
             };
             lines.extend(self.install.iter().map(command));
