@@ -16,7 +16,7 @@ use crate::locate::locate;
 use crate::lower::{Lowered, lower};
 use crate::options::Options;
 use crate::session::Session;
-use crate::signatures::new_name;
+use crate::signatures::argument_for;
 use crate::warnings;
 
 #[derive(Debug, Clone)]
@@ -130,7 +130,7 @@ fn validate(
             .and_then(|step| lowered.sites.get(step))
             .unwrap_or(&workflow.site);
         let argument = problem.field.split(['.', '[']).next().unwrap_or_default();
-        let argument = new_name(argument).unwrap_or(argument).to_owned();
+        let argument = argument_for(argument).to_owned();
         let place = locate(session, site, &Focus::Argument(argument));
         let help = (!problem.remedy.is_empty()).then_some(problem.remedy);
         Diagnostic::at(&place, "invalid", problem.message, help)

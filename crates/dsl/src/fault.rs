@@ -5,6 +5,7 @@
 use starlark::codemap::FileSpan;
 
 use crate::diagnostic::Diagnostic;
+use crate::signatures::argument_for;
 use crate::suggest;
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -93,11 +94,15 @@ pub(crate) fn out_of_memory(limit: usize) -> Fault {
 }
 
 pub(crate) fn unknown_keyword(function: &str, name: &str, known: &[&str]) -> Fault {
+    let help = match argument_for(name) {
+        argument if known.contains(&argument) => Some(format!("did you mean `{argument}`?")),
+        _ => suggest::remedy(name, "its arguments are", known),
+    };
     Fault::new(
         "unknown-argument",
         format!("{function}() has no argument `{name}`"),
     )
-    .maybe_help(suggest::remedy(name, "its arguments are", known))
+    .maybe_help(help)
     .on(Focus::Keyword(name.to_owned()))
 }
 

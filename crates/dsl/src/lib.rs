@@ -61,7 +61,6 @@ pub use self::diagnostic::{Diagnostic, Diagnostics, Label, Severity, Warning};
 pub use self::draw::{DrawOptions, draw};
 pub use self::files::{Files, Folder, Memory};
 pub use self::options::{History, Limits, Options};
-pub use self::warnings::RENAMED_ARGUMENT;
 
 #[doc(no_inline)]
 pub use meson_core::definition::Definition;

@@ -5,7 +5,7 @@ use starlark::codemap::{CodeMap, FileSpan, Span};
 use crate::diagnostic::Diagnostic;
 use crate::fault::{Fault, Focus};
 use crate::session::Session;
-use crate::signatures::{new_name, signature};
+use crate::signatures::signature;
 use crate::source::{CallSite, find_in};
 
 /// Converts a fault of the call at `site`. The diagnostic points at the part that is wrong.
@@ -41,7 +41,7 @@ pub(crate) fn locate(session: &Session<'_>, site: &CallSite, focus: &Focus) -> F
         let places = index.as_ref().and_then(|index| index.call(span.span));
         let named = |wanted: &str| {
             let mut all = places?.named.iter();
-            all.find(|(name, ..)| name == wanted || new_name(name) == Some(wanted))
+            all.find(|(name, ..)| name == wanted)
         };
         match focus {
             Focus::Call | Focus::Place(_) => None,

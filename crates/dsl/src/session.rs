@@ -22,7 +22,7 @@ use crate::files::Files;
 use crate::flow::{Flow, WorkflowDef};
 use crate::model::{ParamDef, StepDef};
 use crate::options::Options;
-use crate::source::{CallSite, Index};
+use crate::source::Index;
 
 pub(crate) struct Session<'a> {
     pub(crate) files: &'a dyn Files,
@@ -45,8 +45,6 @@ pub(crate) struct Session<'a> {
     /// The loops and conditions that are not inside of others.
     pub(crate) flows: RefCell<Vec<Arc<Flow>>>,
     pub(crate) params: RefCell<Vec<Arc<ParamDef>>>,
-    /// Calls that use the old name of an argument, with the old and the new name.
-    pub(crate) renamed: RefCell<Vec<(CallSite, &'static str, &'static str)>>,
     indexes: RefCell<BTreeMap<String, (Rc<Index>, CodeMap)>>,
     next_id: Cell<u32>,
 }
@@ -73,7 +71,6 @@ impl<'a> Session<'a> {
             steps: RefCell::default(),
             flows: RefCell::default(),
             params: RefCell::default(),
-            renamed: RefCell::default(),
             indexes: RefCell::default(),
             next_id: Cell::new(0),
         }

@@ -123,8 +123,8 @@ const SIGNATURES: [(&str, &[&str]); 40] = [
     ("fail_at", &["argument", "message", "help"]),
 ];
 
-/// Arguments that had another name in an earlier release: the old name and the new one. Both work.
-pub(crate) const RENAMED: [(&str, &str); 5] = [
+/// The fields of a stored definition whose arguments have other names, each with its argument.
+const FIELDS: [(&str, &str); 5] = [
     ("sla", "deadline"),
     ("tolerate", "max_failures"),
     ("flavour", "kind"),
@@ -140,10 +140,8 @@ pub(crate) fn signature(function: &str) -> Option<&'static [&'static str]> {
         .map(|(_, arguments)| *arguments)
 }
 
-/// Returns the present name of an argument that was renamed.
-pub(crate) fn new_name(old: &str) -> Option<&'static str> {
-    RENAMED
-        .iter()
-        .find(|(name, _)| *name == old)
-        .map(|(_, new)| *new)
+/// Returns the argument that sets a field of the definition. Most have the same name.
+pub(crate) fn argument_for(field: &str) -> &str {
+    let found = FIELDS.iter().find(|(name, _)| *name == field);
+    found.map_or(field, |(_, argument)| argument)
 }

@@ -2,7 +2,6 @@
 //!
 //! A comment `# meson: allow(code)` within the call of a step, or on the line above it, disables a warning.
 //!
-//! * `renamed-argument`: a call uses the name that an argument had in an earlier release.
 //! * `unused-step`, `unused-param`: the file defines them, but the workflow does not use them.
 //! * `resources-unstated`: a step gets the default resources, but similar steps request more, or its earlier runs used
 //!   more.
@@ -36,9 +35,6 @@ use crate::session::Session;
 use crate::shape::templates;
 use crate::source::CallSite;
 
-/// The code of the warning about the old name of an argument.
-pub const RENAMED_ARGUMENT: &str = "renamed-argument";
-
 /// Words in the name, title, image or script of a step that publishes a model.
 const PUBLISH: [&str; 8] = [
     "publish", "deploy", "release", "promote", "rollout", "push", "serve", "ship",
@@ -54,7 +50,7 @@ pub(crate) fn warnings(
     workflow: &WorkflowDef,
     lowered: &Lowered,
 ) -> Vec<Warning> {
-    let mut found = renamed_arguments(session);
+    let mut found = Vec::new();
     unused_steps(session, entry, lowered, &mut found);
     unused_params(session, entry, workflow, &mut found);
     unstated_resources(session, lowered, &mut found);
@@ -73,46 +69,17 @@ fn warn(
     help: String,
     found: &mut Vec<Warning>,
 ) {
-    found.extend(warning(session, site, &Focus::Call, code, message, &help));
-}
-
-/// Returns a warning about a part of a call. `None`: a comment disables it.
-fn warning(
-    session: &Session<'_>,
-    site: &CallSite,
-    focus: &Focus,
-    code: &'static str,
-    message: String,
-    help: &str,
-) -> Option<Warning> {
     let allows = |span: &FileSpan| {
         session
             .index(span.filename())
             .is_some_and(|index| index.allows(span, code))
     };
     if site.0.iter().any(allows) {
-        return None;
+        return;
     }
-    let place = locate(session, site, focus);
+    let place = locate(session, site, &Focus::Call);
     let help = format!("{help}; to disable this warning, add the comment `# meson: allow({code})`");
-    Some(Diagnostic::at(&place, code, message, Some(help)).warning())
-}
-
-/// Returns one warning for each place with an old name, also if a loop or a function passes it many times.
-fn renamed_arguments(session: &Session<'_>) -> Vec<Warning> {
-    let mut by_place = BTreeMap::new();
-    for (site, old, new) in session.renamed.borrow().iter() {
-        let focus = Focus::Keyword((*old).to_owned());
-        let place = locate(session, site, &focus);
-        let key = (place.filename().to_owned(), place.span.begin(), *old);
-        let entry = by_place.entry(key).or_insert(None);
-        if entry.is_none() {
-            let message = format!("the argument `{old}` is now called `{new}`");
-            let help = format!("write {new} = …");
-            *entry = warning(session, site, &focus, RENAMED_ARGUMENT, message, &help);
-        }
-    }
-    by_place.into_values().flatten().collect()
+    found.push(Diagnostic::at(&place, code, message, Some(help)).warning());
 }
 
 fn repeated_trials(session: &Session<'_>, lowered: &Lowered, found: &mut Vec<Warning>) {

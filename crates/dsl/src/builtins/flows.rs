@@ -13,7 +13,6 @@ use starlark::values::tuple::UnpackTuple;
 use starlark::values::{Heap, Value, ValueLike as _};
 
 use super::operators::original;
-use super::renamed::with_new_names;
 use super::site;
 use crate::arguments::{Arguments, expression, json, list, number, reference, strip_braces};
 use crate::fault::{Fault, Focus};
@@ -406,7 +405,6 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<FlowValue> {
-        let named = with_new_names(named, FOR_EACH, eval)?;
         let args = Arguments::new("for_each", FOR_EACH, &positional.items, named, 2)?;
         let (over, zip) = loop_variables(&args, eval.heap())?;
         loop_over(&args, over, zip, None, eval)

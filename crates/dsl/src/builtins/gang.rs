@@ -4,12 +4,10 @@ use meson_core::matching::Gang;
 use meson_core::validate::MAX_GANG;
 use starlark::collections::SmallMap;
 use starlark::environment::GlobalsBuilder;
-use starlark::eval::Evaluator;
 use starlark::starlark_module;
 use starlark::values::tuple::UnpackTuple;
 use starlark::values::{Value, ValueLike as _};
 
-use super::renamed::with_new_names;
 use crate::arguments::Arguments;
 use crate::fault::Fault;
 use crate::signatures::GANG;
@@ -37,9 +35,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
     fn gang<'v>(
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
-        eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<GangValue> {
-        let named = with_new_names(named, GANG, eval)?;
         let args = Arguments::new("gang", GANG, &positional.items, named, 1)?;
         args.required("tasks")?;
         let tasks = args.integer("tasks", 0)?.unwrap_or(1);

@@ -13,7 +13,6 @@ mod gates;
 mod limits;
 mod notifications;
 mod operators;
-mod renamed;
 mod resources;
 mod schedules;
 mod search;

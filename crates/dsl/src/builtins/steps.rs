@@ -14,7 +14,6 @@ use starlark::values::{Value, ValueLike as _};
 
 use super::bundle::bundle_file;
 use super::common::step;
-use super::renamed::with_new_names;
 use crate::arguments::Arguments;
 use crate::evaluate;
 use crate::fault::{Fault, Focus};
@@ -43,7 +42,6 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let named = with_new_names(named, COMMAND, eval)?;
         let args = Arguments::new("command", COMMAND, &positional.items, named, 1)?;
         let run = args.template("run")?;
         let argv = args.templates("argv")?;
@@ -95,7 +93,6 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let named = with_new_names(named, NOOP, eval)?;
         let args = Arguments::new("noop", NOOP, &positional.items, named, 0)?;
         Ok(step(args, StepKind::Noop, eval)?)
     }
@@ -106,7 +103,6 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let named = with_new_names(named, DOCKER, eval)?;
         let args = Arguments::new("docker", DOCKER, &positional.items, named, 2)?;
         let kind = StepKind::Docker {
             image: required_template(&args, "image")?,
@@ -123,7 +119,6 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let named = with_new_names(named, SPARK, eval)?;
         let args = Arguments::new("spark", SPARK, &positional.items, named, 2)?;
         let mut app = required_template(&args, "app")?;
         if !is_remote(&app.0) {
@@ -156,7 +151,6 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let named = with_new_names(named, RUN_WORKFLOW, eval)?;
         let args = Arguments::new("run_workflow", RUN_WORKFLOW, &positional.items, named, 1)?;
         let workflow = args.required("workflow")?;
         let definition = if let Some(workflow) = workflow.downcast_ref::<WorkflowValue>() {

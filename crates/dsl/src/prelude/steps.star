@@ -194,9 +194,6 @@ def _batching(function, job, inputs, outputs, reading, common):
 
 def _with(kind, common):
     """Adds the name of the function to the common arguments, so that errors and the graph show it."""
-    if common.get("flavour") != None:
-        # The old name of `kind`.
-        return common
     return {"kind": kind} | common
 
 def _list(function, name, value):

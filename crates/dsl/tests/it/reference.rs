@@ -146,7 +146,6 @@ fn reference_describes_all_functions_and_warnings() {
         );
     }
     for code in [
-        "renamed-argument",
         "unused-step",
         "unused-param",
         "resources-unstated",
