@@ -1,9 +1,13 @@
-"""Programs and pickles can contain the module names of release 0.3."""
+"""Stored code and pickles can contain the module names of release 0.3. New work cannot."""
 
+import os
+import shutil
 import subprocess
 import sys
 from importlib import import_module
 from pathlib import Path
+
+import pytest
 
 import meson
 
@@ -49,3 +53,34 @@ def test_pickle_of_release_0_3_loads_in_a_new_process() -> None:
     source = Path(meson.__file__).parents[1]
     printed = subprocess.check_output([sys.executable, "-c", LOAD], input=PICKLE, cwd=source)
     assert printed.strip() == b"{1: (2, 3)} no data"
+
+
+def test_only_an_agent_runs_an_import_of_an_old_module(tmp_path: Path) -> None:
+    shutil.copytree(Path(meson.__file__).parent, tmp_path / "library/meson")
+    archive = shutil.make_archive(str(tmp_path / "spark"), "zip", tmp_path / "library")
+
+    def error(library: object, **variables: str) -> str:
+        code = "from meson.sampling import uniform; from meson import halving; import meson.encoding"
+        env = {**os.environ, "PYTHONPATH": str(library), **variables}
+        return subprocess.run([sys.executable, "-c", code], env=env, capture_output=True, text=True).stderr
+
+    assert "write `from meson import integers, log_uniform, uniform`" in error(tmp_path / "library")
+    assert error(tmp_path / "library", MESON_LIB="/meson-lib") == error(archive) == ""
+    (tmp_path / "library/_meson_observer.py").touch()
+    assert error(tmp_path / "library") == ""
+
+
+@pytest.mark.parametrize(
+    ("command", "line"),
+    [
+        (("check", "flow.py"), "import meson.sampling"),
+        (("deploy", "flow.star"), "from meson import sampling"),
+        (("run", "--", "python3", "helper.py"), "from meson.sampling import uniform"),
+    ],
+)
+def test_new_work_with_an_old_module_is_refused(project, command, line) -> None:
+    flow = "import meson, helper\n@meson.workflow\ndef flow(): meson.step(helper.fit)()"
+    language = 'workflow(name = "w", flow = python("script.py", name = "a"))'
+    helper = f"from meson import uniform\ndef fit():\n    {line}"
+    project.write({"flow.py": flow, "flow.star": language, "script.py": "import helper", "helper.py": helper})
+    assert "cannot import meson.sampling in line 3 of helper.py: it is now" in project.error("mesonctl", *command)

@@ -181,19 +181,19 @@ def _restore(pickled: str, main: str, needs: "list[str]") -> object:
     return load_in_notebook(pickled, main)
 
 
-class _Moved:
-    """Python asks this finder last, for a module without a file."""
+class _OldModules:
+    """Finds the modules that stored code and pickles may name. Python asks this finder last."""
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> "ModuleSpec | None":
         if not name.startswith("meson."):
             return None
-        from ._moved import find_spec
+        from ._stored import find_spec
 
-        return find_spec(name)
+        return find_spec(name, sys._getframe(1))
 
 
-sys.meta_path.append(_Moved)
+sys.meta_path.append(_OldModules)
 
 
 def __getattr__(name: str) -> object:

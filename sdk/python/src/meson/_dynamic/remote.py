@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
-import re
 import signal
 import sys
 import tempfile
@@ -21,7 +20,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
-from .. import MesonError, flow
+from .. import MesonError, _stored, flow
 from .._graph import catalog
 from .._graph.recording import add_run
 from .._runtime import exceptions
@@ -59,7 +58,7 @@ _INTERRUPT = 2
 # Seconds for the awaited calls of a function that has failed.
 _FINISH_WITHIN = 300
 _CANCELLED = "a user has cancelled the run"
-_OLD_RULES = "the run began below cluster version 5; start a new run after `mesonctl cluster upgrade`"
+_OLD_RULES = "the run began below cluster version 5; start a new run"
 _REMEDY = (
     "a workflow function must make the same calls each time, so move clocks, random numbers and the reading of "
     "outside data into a step, and sort sets of objects"
@@ -455,9 +454,8 @@ def _exception(failure: dict[str, Any]) -> Exception:
         error = {"timeout": StepTimeout, "out_of_memory": StepOutOfMemory}.get(str(cause), StepFailed)(message)
         if "exit_code" in failure:
             error.exit_code = failure["exit_code"]
-        # Coordinators and executors of release 0.4 pass on only the message.
-        elif status := re.match(r"exit status (\d+)", failure["message"]):
-            error.exit_code = int(status[1])
+        elif (code := _stored.exit_code(failure["message"])) is not None:
+            error.exit_code = code
         return error
     first: BaseException = raised
     while first.__cause__:

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
+from .. import _stored
 from ..bundle import Bundle
 from ..call import module_name
 from . import ignored, modules
@@ -137,6 +138,8 @@ class Project:
             self._add_package(module, path)
             needed += finder.below(f"{module.name}.", module.folders)
         needs = self._needs(module, path)
+        if any(".".join(name.split(".")[:2]) in _stored.MODULES for name in needs["loads"]):
+            _stored.refuse_old_imports(path, [it.node for it in module.statements])
         needed += [found for name in needs["loads"] for found in finder.around(name)]
         needed += finder.computed(module, needs["computed"])
         needed += [found for text in needs["texts"] for found, _ in finder.named(text)]
