@@ -1,99 +1,14 @@
-//! Reads scripts: the functions that a step can call, and the modules that a Python script imports.
+//! Finds the functions that a step can call in a script.
 //!
-//! The text is searched line by line. If in doubt, a function counts as defined, and a module as imported.
+//! The text is searched line by line. If in doubt, a function counts as defined.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::files::Files;
 use crate::suggest;
 
 /// Larger files are not searched.
 const MAX_BYTES: u64 = 1 << 20;
-
-/// Returns a Python script with the files that it imports, directly and indirectly. They are in its own folder, or in the
-/// workflow's.
-pub(crate) fn local_modules(files: &dyn Files, script: &Path) -> BTreeSet<PathBuf> {
-    let mut found = BTreeSet::from([script.to_owned()]);
-    let mut unread = vec![script.to_owned()];
-    while let Some(file) = unread.pop() {
-        let text = files.read(&file, MAX_BYTES).unwrap_or_default();
-        for module in imports(&text) {
-            let folders = match module.level {
-                0 => vec![script.parent(), Some(Path::new(""))],
-                // `from ..a import b` starts one folder above the file's.
-                level => vec![file.ancestors().nth(level)],
-            };
-            let modules = folders
-                .into_iter()
-                .flatten()
-                .map(|folder| module.files(folder));
-            let existing = modules.map(|paths| paths.into_iter().filter(|path| files.exists(path)));
-            let first = existing.map(Vec::from_iter).find(|paths| !paths.is_empty());
-            for path in first.unwrap_or_default() {
-                if found.insert(path.clone()) {
-                    unread.push(path);
-                }
-            }
-        }
-    }
-    found
-}
-
-/// A module that a script imports: `from ..a.b import c` has the level 2 and the path `a`, `b`, `c`.
-struct Module {
-    level: usize,
-    path: Vec<String>,
-}
-
-impl Module {
-    /// Returns the files that Python may read for this module below `folder`.
-    fn files(&self, folder: &Path) -> Vec<PathBuf> {
-        let mut folder = folder.to_owned();
-        let mut files = Vec::new();
-        for part in &self.path {
-            files.push(folder.join(format!("{part}.py")));
-            folder.push(part);
-            files.push(folder.join("__init__.py"));
-        }
-        files
-    }
-}
-
-/// Returns the imported modules. The last part of a path can also be a name in a module.
-fn imports(text: &str) -> Vec<Module> {
-    let mut modules = Vec::new();
-    let mut lines = text.lines().map(code);
-    while let Some(line) = lines.next() {
-        let mut statement = line.trim().to_owned();
-        if statement.starts_with("from ") {
-            // The names can be in several lines.
-            while statement.contains(" import (") && !statement.contains(')')
-                || statement.ends_with('\\')
-            {
-                let Some(next) = lines.next() else { break };
-                statement = format!("{} {next}", statement.trim_end_matches('\\'));
-            }
-        }
-        let (from, names) = match statement.strip_prefix("from ") {
-            Some(rest) => rest.split_once(" import ").unwrap_or_default(),
-            None => ("", statement.strip_prefix("import ").unwrap_or_default()),
-        };
-        let module = from.trim().trim_start_matches('.');
-        for name in names.split(['(', ')', ',']) {
-            let name = name.split_whitespace().next().unwrap_or_default();
-            let parts = module.split('.').chain(name.split('.'));
-            let path: Vec<_> = parts.filter(|part| !part.is_empty()).collect();
-            if !path.is_empty() {
-                modules.push(Module {
-                    level: from.trim().len() - module.len(),
-                    path: path.into_iter().map(str::to_owned).collect(),
-                });
-            }
-        }
-    }
-    modules
-}
 
 /// Removes a comment of Python or R.
 fn code(line: &str) -> &str {
@@ -114,15 +29,17 @@ pub(crate) fn missing_function(files: &dyn Files, script: &Path, name: &str) -> 
             functions.push(defined);
         }
     }
-    let is_imported = |module: &Module| {
-        module
-            .path
-            .last()
-            .is_some_and(|last| last == name || last == "*")
-    };
-    // `import a as fit` in Python, and `source("a.R")` in R.
-    let other = [format!(" as {name}"), "source(".to_owned()];
-    if imports(&text).iter().any(is_imported) || other.iter().any(|words| text.contains(words)) {
+    // Python can import the name, alone or in a list, and R can read it with `source("a.R")`.
+    let endings = [
+        format!("import {name}"),
+        format!(" as {name}"),
+        "import *".to_owned(),
+    ];
+    let binds = |part: &str| part == name || endings.iter().any(|it| part.ends_with(it));
+    let parts = text
+        .lines()
+        .flat_map(|line| code(line).split(['(', ')', ',', ';', '\\']));
+    if parts.map(str::trim).any(binds) || text.contains("source(") {
         return None;
     }
     suggest::remedy(name, "its functions are", &functions)
@@ -148,30 +65,6 @@ fn definition(line: &str) -> (&str, bool) {
 mod tests {
     use super::*;
     use crate::files::Memory;
-
-    #[test]
-    fn imported_modules_of_the_folder_are_found() {
-        let files = Memory::new()
-            .with("steps/fit.py", "import os, common as c  # import unused\nfrom lib.data import (\n  read,\n  split)\n")
-            .with("steps/common.py", "def f():\n    import late, root\n")
-            .with("steps/late.py", "import fit")
-            .with("steps/unused.py", "")
-            .with("steps/lib/__init__.py", "from . import tables")
-            .with("steps/lib/data.py", "from ..common import f\nfrom .text import \\\n  words")
-            .with("steps/lib/tables.py", "")
-            .with("steps/lib/text.py", "")
-            .with("common.py", "")
-            .with("root.py", "");
-        let found = local_modules(&files, Path::new("steps/fit.py"));
-        let found: Vec<_> = found.iter().map(|path| path.to_str().unwrap()).collect();
-        let expected =
-            "common.py fit.py late.py lib/__init__.py lib/data.py lib/tables.py lib/text.py";
-        let expected: Vec<_> = expected
-            .split(' ')
-            .map(|path| format!("steps/{path}"))
-            .collect();
-        assert_eq!(found, [vec!["root.py".to_owned()], expected].concat());
-    }
 
     #[test]
     fn a_missing_function_is_reported_with_a_remedy() {

@@ -33,12 +33,6 @@ def test_client_reads_the_contexts_of_mesonctl(mesonctl: str, tmp_path: Path, mo
         client._target()
 
 
-def test_old_python_reads_the_same_contexts(tmp_path: Path) -> None:
-    text = """current = "a"\n\n[context.a]\nurls = ["https://a", "https://b"]\nca = \"\"\"\n-----BEGIN\nx=\n\"\"\"\ntoken = 'h"u'\n"""
-    expected = {"urls": ["https://a", "https://b"], "ca": "-----BEGIN\nx=\n", "token": 'h"u'}
-    assert client._toml_subset(text) == {"current": "a", "context": {"a": expected}}
-
-
 def test_error_names_the_remedy_if_no_coordinator_answers(mesonctl: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(Path(mesonctl).parent))
     monkeypatch.setenv("MESON_URL", "http://127.0.0.1:1")

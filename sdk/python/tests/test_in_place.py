@@ -106,7 +106,7 @@ def test_default_of_the_project_can_be_overruled(project):
     run(project, "--", "sh", "-c", "touch made")
     assert (project.folder / "made").exists()
     project.write({"pyproject.toml": '[tool.meson]\nin-place = "yes"\n'})
-    assert "line 2 of" in project.error("mesonctl", "run", "--", "sh", "-c", "true")
+    assert "invalid tool.meson.in-place" in project.error("mesonctl", "run", "--", "sh", "-c", "true")
 
 
 @pytest.mark.filterwarnings("ignore:.* reused, but ")

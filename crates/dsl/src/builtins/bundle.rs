@@ -6,15 +6,14 @@ use starlark::eval::Evaluator;
 
 use crate::fault::Fault;
 use crate::files::{self, Files};
-use crate::scripts;
 use crate::session::context;
 
 /// The limits of a project.
 const MAX_BYTES: u64 = 1 << 30;
 const MAX_FILES: usize = 100_000;
 
-/// Adds the file or folder `path` to the bundle, with the modules that it imports from its folder, and returns its path
-/// there. `argument` is the one that named it.
+/// Adds the file or folder `path` to the bundle, and returns its path there. `argument` is the one that named it.
+/// `mesonctl` lets Python add the modules that a script imports.
 pub(super) fn bundle_file(
     eval: &Evaluator<'_, '_, '_>,
     path: &str,
@@ -55,14 +54,8 @@ pub(super) fn bundle_file(
     if argument == "files" {
         session.listed.borrow_mut().extend(named.clone());
     }
-    for file in named {
-        let files = match file.extension().is_some_and(|end| end == "py") {
-            true => scripts::local_modules(session.files, &file),
-            false => [file].into(),
-        };
-        session.named.borrow_mut().extend(files.clone());
-        session.bundle.borrow_mut().extend(files);
-    }
+    session.named.borrow_mut().extend(named.clone());
+    session.bundle.borrow_mut().extend(named);
     Ok(text)
 }
 

@@ -3,12 +3,14 @@
 //! For each distinct file, the compiler adds a step that installs the packages before the flow. Its artifact is an input
 //! of the steps that use the packages. The id of the artifact is derived from everything that decides its content, so
 //! that all workflows of an owner install the packages only once. This includes the interpreter, which an earlier step
-//! reports. `mesonctl` adds the local packages.
+//! reports.
+//!
+//! The compiler does not read the file. `mesonctl` lets Python complete the id with its content, the files that it includes
+//! and its local packages: see `sdk/python/src/meson/_shipping/local_packages.py`.
 //!
 //! The installation takes minutes and can fail. As a step, it has errors, retries, retention and `explain` like any
 //! other.
 
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use meson_core::definition::{
@@ -26,7 +28,6 @@ use super::bundle::bundle_file;
 use super::site;
 use crate::arguments::Arguments;
 use crate::fault::Fault;
-use crate::files::decode;
 use crate::model::{Extras, StepDef};
 use crate::session::context;
 
@@ -36,9 +37,6 @@ const PROGRAM: &str = include_str!("../../../../sdk/python/src/meson/environment
 const ARTIFACT: &str = "environment";
 /// The output with the interpreter of the agents.
 const VERSION: &str = "version";
-const MAX_FILE_BYTES: u64 = 16 << 20;
-/// Files of requirements that include each other.
-const MAX_FILES: usize = 100;
 
 /// Returns the step that installs the packages of `step`, and adds its artifact to the inputs. `None`: the step uses
 /// the packages of its agent.
@@ -80,12 +78,12 @@ pub(super) fn environment(
             "rename the input",
         );
     }
-    let (file, content) = read(eval, &path, argument)?;
+    let file = bundle_file(eval, &path, argument)?;
     let session = context(eval)?.session;
-    // The step itself does not read these files.
+    // The step itself does not read this file.
     session.named.take();
     let places = json!((&step.require, &step.regions, &step.pool, &step.owner));
-    let all = format!("{PROGRAM}\n{argument} {file}\n{places}\n{content}");
+    let all = format!("{PROGRAM}\n{argument} {file}\n{places}");
     let id = format!("python-{}", &hex::encode(Sha256::digest(all))[..32]);
     let mut environments = session.environments.borrow_mut();
     if !environments.contains_key(&id) {
@@ -116,62 +114,6 @@ pub(super) fn environment(
     let reference = Template(format!("${{{{ {name}.{ARTIFACT} }}}}"));
     step.inputs.insert(PYTHON_ENVIRONMENT.to_owned(), reference);
     Ok(Some(installer))
-}
-
-/// Returns the path of the file in the bundle, and everything that it installs.
-fn read(
-    eval: &Evaluator<'_, '_, '_>,
-    path: &str,
-    argument: &str,
-) -> Result<(String, String), Fault> {
-    let files = context(eval)?.session.files;
-    let text = |path: &str| -> Result<(String, String), Fault> {
-        let file = bundle_file(eval, path, argument)?;
-        let bytes = files.bytes(Path::new(&file), MAX_FILE_BYTES);
-        let bytes = bytes.map_err(|error| {
-            Fault::new("unreadable-file", format!("cannot read {file}: {error}")).arg(argument)
-        })?;
-        // pip also accepts other encodings. This text only has to differ if the bytes do.
-        let latin = || bytes.iter().copied().map(char::from).collect();
-        Ok((file, decode(&bytes).unwrap_or_else(latin)))
-    };
-    let beside = |path: &str, other: &str| {
-        let folder = Path::new(path).parent().unwrap_or(Path::new(""));
-        folder.join(other).to_string_lossy().into_owned()
-    };
-    let (file, mut content) = text(path)?;
-    if argument == "lock" {
-        // `uv export` needs it.
-        content.push_str(&text(&beside(path, "pyproject.toml"))?.1);
-        return Ok((file, content));
-    }
-    let mut seen = vec![path.to_owned()];
-    let mut left = included(path, &content, beside);
-    while let Some(next) = left.pop() {
-        if seen.contains(&next) || seen.len() > MAX_FILES {
-            continue;
-        }
-        let (name, more) = text(&next)?;
-        left.extend(included(&next, &more, beside));
-        content.push_str(&format!("\n{name}\n{more}"));
-        seen.push(next);
-    }
-    Ok((file, content))
-}
-
-/// Returns the files that a file of requirements includes with `-r` and `-c`.
-fn included(path: &str, text: &str, beside: impl Fn(&str, &str) -> String) -> Vec<String> {
-    const OPTIONS: [&str; 4] = ["--requirement", "--constraint", "-r", "-c"];
-    let other = |line: &str| {
-        let line = line.trim();
-        let name = OPTIONS
-            .iter()
-            .find_map(|option| line.strip_prefix(option))?;
-        let name = name.trim_start_matches(['=', ' ', '\t']);
-        let name = name.split(" #").next().unwrap_or(name).trim();
-        (!name.is_empty() && !name.contains("://")).then(|| beside(path, name))
-    };
-    text.lines().filter_map(other).collect()
 }
 
 /// Returns a step that runs [`PROGRAM`], on an agent where `user` may run too.
@@ -222,20 +164,5 @@ fn installer(argument: &str, file: &str, id: String, user: &Step) -> Step {
             max_cpus: None,
         }),
         ..helper(argument, file, user)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn included_requirements_are_found() {
-        let text = "pandas==2.2\n-r base.txt\n  --constraint=../limits.txt # why\n-chere.txt\n-r https://x/y.txt\n--no-index\n";
-        let beside = |path: &str, other: &str| format!("{path}+{other}");
-        assert_eq!(
-            included("a", text, beside),
-            ["a+base.txt", "a+../limits.txt", "a+here.txt"]
-        );
     }
 }

@@ -41,7 +41,7 @@ workflow(name = "w", flow = start >> for_each(over = {"x": [1, 2]}, do = a) >> (
         let expected = format!("${{{{ {installer}.environment }}}}");
         assert_eq!(step.inputs["python_environment"].0, expected);
     }
-    for file in ["requirements.txt", "uv.lock", "pyproject.toml"] {
+    for file in ["requirements.txt", "uv.lock"] {
         assert!(all.files.iter().any(|it| it.as_os_str() == file), "{file}");
     }
     let unused = definition(
@@ -56,24 +56,16 @@ workflow(name = "w", flow = start >> for_each(over = {"x": [1, 2]}, do = a) >> (
 }
 
 #[test]
-fn id_changes_with_the_content_and_the_place() {
+fn id_changes_with_the_place() {
     let text = |arguments: &str| {
         one(&format!(
             "python(script = \"a.py\", requirements = \"requirements.txt\"{arguments})"
         ))
     };
-    let with = |requirements: &str, base: &str, arguments: &str| {
-        let files = files(&text(arguments))
-            .with("requirements.txt", requirements)
-            .with("base.txt", base);
-        installers(&compiled(&files)).remove(0).1
-    };
-    let first = with("-r base.txt\n", "six", "");
-    assert_eq!(first, with("-r base.txt\n", "six", ", retries = 5"));
-    assert_ne!(first, with("-r base.txt\n", "six==1", ""));
-    assert_ne!(first, with("-r  base.txt\n", "six", ""));
+    let with = |arguments: &str| installers(&definition(&text(arguments))).remove(0).1;
+    assert_eq!(with(""), with(", retries = 5"));
     let place = ", where = \"attributes.python == '3.12'\"";
-    assert_ne!(first, with("-r base.txt\n", "six", place));
+    assert_ne!(with(""), with(place));
     let there = definition(&text(place));
     let (_, installer) = there.step_named("python_environment").unwrap();
     assert!(installer.require.is_some());

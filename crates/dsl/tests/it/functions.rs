@@ -14,17 +14,14 @@ fn compile(text: &str) -> Result<meson_dsl::Compiled, meson_dsl::Diagnostics> {
 }
 
 #[test]
-fn function_becomes_a_command_with_its_modules() {
+fn function_becomes_a_command_with_its_file() {
     let text = "x0 = command(run = \"true\", outputs = [\"n\"])\n\
                 x = python(call = \"steps.py:fit\", inputs = {\"degree\": 3, \"name\": \"3\", \"of\": [x0.n, \"a\", {\"b\": None}]})\n\
                 y = r(call = \"lib/steps.R:fit\", inputs = {\"a\": x0.n})\n\
                 workflow(name = \"w\", flow = x0 >> x >> y)\n";
     let compiled = compile(text).unwrap_or_else(|error| panic!("{}", error.render(false, 120)));
     let bundle: Vec<_> = compiled.files.iter().map(|file| file.to_str()).collect();
-    assert_eq!(
-        bundle,
-        [Some("common.py"), Some("lib/steps.R"), Some("steps.py")]
-    );
+    assert_eq!(bundle, [Some("lib/steps.R"), Some("steps.py")]);
     let step = |name: &str| compiled.definition.step_named(name).unwrap().1;
     let argv = |name: &str| match &step(name).kind {
         StepKind::Command(command) => {

@@ -8,7 +8,7 @@ use meson_core::definition::Step;
 use meson_dsl::{Compiled, Definition, Diagnostic, Diagnostics, Memory, Options, compile};
 
 /// Files that the workflows of the tests use.
-pub(crate) const SCRIPTS: [&str; 20] = [
+pub(crate) const SCRIPTS: [&str; 19] = [
     "a.py",
     "b.py",
     "c.py",
@@ -28,7 +28,6 @@ pub(crate) const SCRIPTS: [&str; 20] = [
     "data.csv",
     "requirements.txt",
     "uv.lock",
-    "pyproject.toml",
 ];
 
 pub(crate) fn files(text: &str) -> Memory {

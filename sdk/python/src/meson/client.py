@@ -9,7 +9,6 @@ from __future__ import annotations
 import io
 import json
 import os
-import re
 import socket
 import ssl
 import sys
@@ -26,6 +25,7 @@ from ._client.members import HEADER, Members
 from ._client.patience import InDoubtError, OutageError, OutageTimeoutError
 from ._client.proxy import RemoteProxyHandler
 from ._client.terminal import plain
+from ._values import toml
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -368,12 +368,15 @@ def _target() -> tuple[str | None, list[str], str | None, str | None]:
     if not urls:
         contexts = _contexts()
         name = os.environ.get("MESON_CONTEXT") or contexts.get("current")
-        if name:
+        if name is not None:
             context = contexts.get("context", {}).get(name)
             if context is None:
                 raise MesonError(
                     f"unknown context {name!r}; add it with `mesonctl context add {name} --url URL`, or set MESON_URL"
                 )
+            if not isinstance(context.get("urls"), list):
+                remedy = 'write a list like urls = ["https://host:7070"]'
+                raise MesonError(f"cannot use the context {name!r} in {_config_file('contexts.toml')}: {remedy}")
             return name, context["urls"], context.get("ca"), context.get("token")
     ca = os.environ.get("MESON_CA")
     try:
@@ -401,43 +404,15 @@ def _contexts() -> dict[str, Any]:
     """Reads the file of `mesonctl context`."""
     file = _config_file("contexts.toml")
     try:
-        with open(file, encoding="utf-8") as opened:
-            text = opened.read()
+        with open(file, "rb") as opened:
+            content = opened.read()
+        return toml.parse(content.decode(json.detect_encoding(content)), file)
     except FileNotFoundError:
         return {}
     except OSError as error:
         raise MesonError(f"cannot read the saved contexts in {file}: {error.strerror}") from None
-    try:
-        return _toml(text)
-    except ValueError:
-        # The complete error could quote a line with a token.
-        raise MesonError(f"cannot read the saved contexts in {file}; correct the file or delete it") from None
-
-
-def _toml(text: str) -> dict[str, Any]:
-    if sys.version_info >= (3, 11):
-        import tomllib
-
-        return tomllib.loads(text)
-    return _toml_subset(text)
-
-
-def _toml_subset(text: str) -> dict[str, Any]:
-    """Reads what `mesonctl` writes: tables, texts and lists of texts."""
-    result: dict[str, Any] = {}
-    table = result
-    for name, key, value in re.findall(r"""^\[(.+)\]$|^(\w+) = (\"{3}[^\0]*?\"{3}|'.*'|.*)$""", text, re.MULTILINE):
-        if name:
-            table = result
-            for part in name.split("."):
-                table = table.setdefault(part.strip("\"'"), {})
-        elif value.startswith("'"):
-            table[key] = value[1:-1]
-        elif value.startswith('"""'):
-            table[key] = value[3:-3].lstrip("\n")
-        else:
-            table[key] = json.loads(value)
-    return result
+    except UnicodeDecodeError:
+        raise MesonError(f"cannot read {file}: it is not UTF-8 text; correct the file") from None
 
 
 def _trust(ca: str | None) -> ssl.SSLContext:

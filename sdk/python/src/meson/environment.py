@@ -3,21 +3,27 @@
     artifact/packages/             the packages; packages/bin has their programs
     artifact/start/sitecustomize   Python loads it first, because the executor adds `start` to PYTHONPATH
 
-Arguments: `requirements` or `lock`, and the path of the file. With `version`, it only reports the interpreter that it would
-use. Agents run this file alone, so it imports nothing of the package.
+Arguments: `requirements` or `lock`, and the path of the file. For a lock, JSON follows with the packages of each index.
+With `version`, it only reports the interpreter that it would use.
+
+Agents run this file alone, so it imports nothing of the package. The installer of `same_packages` is stored in
+definitions, and calls `beside`, `settings` and `main`.
 """
 
 from __future__ import annotations
 
 import _imp
-import codecs
 import configparser
+import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import subprocess
 import sys
+from collections.abc import Callable
+from typing import NamedTuple
 
 # Runs in every Python process of a step. `site` handles .pth files. Packages of the agent are left out, so that the
 # result of a step does not depend on them.
@@ -48,31 +54,51 @@ start()
 '''
 
 
-# The exports of uv leave out where a package comes from.
-LOCKED = re.compile(r'^name = "(.+)"\n(?:version = "(.+)"\n)?source = \{ (\w+) = "(.+?)"', re.MULTILINE)
-BOMS = [(codecs.BOM_UTF32_LE, "utf-32"), (codecs.BOM_UTF32_BE, "utf-32"), (codecs.BOM_UTF8, "utf-8-sig")]
-BOMS += [(codecs.BOM_UTF16_LE, "utf-16"), (codecs.BOM_UTF16_BE, "utf-16")]
+# An option with a value: https://pip.pypa.io/en/stable/reference/requirements-file-format/
+OPTION = re.compile(r"(-[rcife]|--(?:requirement|constraint|index-url|find-links|editable)\b)[=\s]*(\S.*)")
+
+
+class Requirements(NamedTuple):
+    """One file of requirements."""
+
+    path: str
+    # Each line without its comment, as an option like `-r` and its value. A requirement has the empty option.
+    lines: list[tuple[str, str]]
+
+    def values(self, *options: str) -> list[str]:
+        return [value for option, value in self.lines if option in options]
 
 
 def decode(content: bytes) -> str:
-    """Reads the encodings that pip reads. Other bytes can only be in comments."""
-    encoding = next((name for mark, name in BOMS if content.startswith(mark)), "utf-8")
+    """Reads UTF-8, or what a byte order mark names. Other bytes are usually in comments."""
+    return content.decode(json.detect_encoding(content), errors="replace")
+
+
+def read_requirements(source: str, read: Callable[[str], bytes]) -> list[Requirements]:
+    """Returns a file and those that it includes. Clients and agents have no other reader."""
+    paths, files = [source], []
+    for path in paths:
+        text = "\n".join(re.sub(r"(^|\s+)#.*", "", it) for it in decode(read(path)).splitlines())
+        files.append(Requirements(path, [split(it.strip()) for it in text.replace("\\\n", "").split("\n")]))
+        included = [beside(path, it) for it in files[-1].values("-r", "-c") if "://" not in it]
+        paths += [it for it in dict.fromkeys(included) if it not in paths]
+    return files
+
+
+def split(line: str) -> tuple[str, str]:
+    found = OPTION.fullmatch(line)
+    if not found:
+        return "", line
+    option, value = "-" + found[1].lstrip("-")[0], found[2]
     try:
-        return content.decode(encoding)
-    except UnicodeDecodeError:
-        return content.decode("latin-1")
-
-
-def options(text: str, *names: str) -> list[str]:
-    """Returns the values of an option in a file of requirements."""
-    found = [re.match(rf"\s*(?:{'|'.join(names)})[=\s]*(\S.*?)\s*(?:\s#.*)?$", line) for line in text.splitlines()]
-    return [match[1] for match in found if match]
-
-
-def included(file: str, text: str) -> list[str]:
-    """Returns the files that a file of requirements includes."""
-    names = options(text, "--requirement", "--constraint", "-r", "-c")
-    return [beside(file, name) for name in names if "://" not in name]
+        [value] = shlex.split(value)
+    except ValueError:
+        # Like uv, accept a path with spaces and without quotes.
+        pass
+    if option != "-e":
+        return option, value
+    # An editable package would point to the folder of the installer, which is deleted. A bare name is a folder.
+    return "", "./" + value if re.fullmatch(r"\w[^:@]*", value) else value
 
 
 def beside(file: str, other: str) -> str:
@@ -112,7 +138,7 @@ def settings() -> dict[str, str]:
 def wanted_python(source: str) -> str | None:
     """Returns the program for the version in `.python-version`, if it is another one than this and the agent has it."""
     try:
-        text = pathlib.Path(beside(source, ".python-version")).read_text(errors="replace")
+        text = decode(pathlib.Path(beside(source, ".python-version")).read_bytes())
     except OSError:
         return None
     version = re.search(r"^\D*(3\.\d+)", text, re.MULTILINE)
@@ -127,32 +153,28 @@ def wanted_python(source: str) -> str | None:
 
 def prepare_requirements(source: str) -> list[tuple[str, dict[str, str]]]:
     """Converts the files for uv. Returns the first one, with the variables for its index."""
-    files, index = [source], {}
-    for file in files:
-        path = pathlib.Path(file)
-        text = decode(path.read_bytes())
-        files += [other for other in included(file, text) if other not in files]
-        for url in options(text, "--index-url", "-i"):
+    index = {}
+    for file in read_requirements(source, lambda path: pathlib.Path(path).read_bytes()):
+        for url in file.values("-i"):
             # Otherwise, uv prefers the mirror of the agent.
             index = {"UV_DEFAULT_INDEX": os.path.expandvars(url)}
-        # An editable package would point to the folder of this step, which is deleted.
-        path.unlink()
-        path.write_text(re.sub(r"(?m)^[ \t]*(-e|--editable)[ \t=]*", "", text), encoding="utf-8")
+        os.unlink(file.path)
+        pathlib.Path(file.path).write_text("".join(" ".join(it).strip() + "\n" for it in file.lines), encoding="utf-8")
     return [(os.path.abspath(source), index)]
 
 
-def split_by_index(exported: str, source: str) -> list[tuple[str, dict[str, str]]]:
-    """Returns a file of requirements for each index that the project names, and one for the index of the agent."""
-    project = pathlib.Path(beside(source, "pyproject.toml")).read_text(encoding="utf-8")
+def split_by_index(exported: str, source: str, places: dict[str, list[str]]) -> list[tuple[str, dict[str, str]]]:
+    """Returns a file of requirements for each index that the project names, and one for the index of the agent.
+
+    The exports of uv leave out where a package comes from, so `places` has the packages of each such index.
+    """
     indexes = {}
-    for name, version, kind, place in LOCKED.findall(pathlib.Path(source).read_text(encoding="utf-8")):
-        if kind == "registry" and "://" not in place:
-            indexes[name + "==" + version] = ("UV_FIND_LINKS", os.path.abspath(beside(source, place)))
-        elif kind == "registry" and place.rstrip("/") in project and "//pypi.org/" not in place:
-            indexes[name + "==" + version] = ("UV_DEFAULT_INDEX", place)
+    for place, packages in places.items():
+        folder = ("UV_FIND_LINKS", os.path.abspath(beside(source, place)))
+        indexes.update(dict.fromkeys(packages, ("UV_DEFAULT_INDEX", place) if "://" in place else folder))
     groups: dict[tuple[str, str] | None, list[str]] = {}
-    for line in pathlib.Path(exported).read_text(encoding="utf-8").replace("\\\n", " ").splitlines():
-        if line.strip() and not line.strip().startswith("#"):
+    for line in read_requirements(exported, lambda path: pathlib.Path(path).read_bytes())[0].values(""):
+        if line:
             groups.setdefault(indexes.get(line.split()[0]), []).append(line)
     files = []
     for number, (index, lines) in enumerate(groups.items()):
@@ -162,7 +184,7 @@ def split_by_index(exported: str, source: str) -> list[tuple[str, dict[str, str]
     return files
 
 
-def main(kind: str, source: str) -> None:
+def main(kind: str, source: str, places: str = "{}") -> None:
     other = wanted_python(source)
     python, suffix = sys.executable, _imp.extension_suffixes()[0]
     if other:
@@ -192,7 +214,7 @@ def main(kind: str, source: str) -> None:
         exported = os.path.abspath("python-environment.txt")
         export = ["--frozen", "--no-emit-project", "--no-editable", "--no-default-groups", "--quiet"]
         run(["export", *export, "--output-file", exported], {})
-        files = split_by_index(exported, source)
+        files = split_by_index(exported, source, json.loads(places))
     else:
         files = prepare_requirements(source)
     environment = pathlib.Path(os.environ["MESON_ARTIFACT_ENVIRONMENT"])

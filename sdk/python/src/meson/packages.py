@@ -1,7 +1,7 @@
 """The arguments `requirements` and `lock` of `@step`: steps before the flow install the packages.
 
 The language does the same in crates/dsl/src/builtins/environments.rs. Both use equal ids, so that a workflow in Python and one
-in the language share their packages.
+in the language share their packages. `_shipping/local_packages.py` completes the ids with the content of the files.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import hashlib
 import json
 import os
 
-from . import MesonError, environment
+from . import MesonError
 from ._shipping import installed
 from .flow import Block, Call, Parallel, calls
 from .bundle import SAME_PACKAGES
@@ -45,7 +45,7 @@ def install(flow: Block, bundle: Bundle) -> Block:
             argument, path = call.step.packages
             file = _add(bundle, path, f"{argument} = {path!r} of step {call.step.name}{call.place}")
             place: dict[str, Any] = {name: call.fields[name] for name in _PLACE if name in call.fields}
-            id = f"python-{_digest(_program(file), argument, file, _content(argument, file, bundle), place)[:32]}"
+            id = f"python-{_digest(_program(file), argument, file, place)[:32]}"
             if id not in pairs:
                 pairs[id] = _steps(argument, file, id, place)
             call.arguments[_INPUT] = Placeholder(pairs[id][1], (_ARTIFACT,))
@@ -80,10 +80,10 @@ def _steps(argument: str, file: str, id: str, place: dict[str, Any]) -> tuple[Ca
     return probe, call(argument, {"title": f"Python packages of {file}", "resources": _RESOURCES}, produces=[artifact])
 
 
-def _digest(program: str, argument: str, file: str, content: str, place: dict[str, Any]) -> str:
+def _digest(program: str, argument: str, file: str, place: dict[str, Any]) -> str:
     places = [place.get("where"), place.get("regions", []), place.get("pool", ""), place.get("owner", "")]
     text = json.dumps(places, ensure_ascii=False, separators=(",", ":"))
-    return hashlib.sha256(f"{program}\n{argument} {file}\n{text}\n{content}".encode()).hexdigest()
+    return hashlib.sha256(f"{program}\n{argument} {file}\n{text}".encode()).hexdigest()
 
 
 def _add(bundle: Bundle, file: str, what: str) -> str:
@@ -94,23 +94,3 @@ def _add(bundle: Bundle, file: str, what: str) -> str:
     if paths != [bundle.path_of(file)]:
         raise MesonError(f"cannot use {what}: it is a folder; name the file in it")
     return paths[0]
-
-
-def _content(argument: str, file: str, bundle: Bundle) -> str:
-    """Returns everything that decides which packages are installed, apart from local ones."""
-
-    def read(path: str, what: str) -> str:
-        return environment.decode(bundle.files[_add(bundle, path, what)].content)
-
-    content = read(file, file)
-    if argument == "lock":
-        return content + read(environment.beside(file, "pyproject.toml"), f"the project of {file}")
-    seen, left = [file], environment.included(file, content)
-    while left:
-        following = left.pop()
-        if following not in seen:
-            more = read(following, f"a file that {file} includes")
-            left += environment.included(following, more)
-            content += f"\n{following}\n{more}"
-            seen.append(following)
-    return content

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any
 from . import MesonError
 from ._client.terminal import plain
 from ._runtime import PACKAGE
-from ._shipping import frozen, local_packages, revision, unsent
+from ._shipping import frozen, local_packages, revision, syntax, unsent
 from ._shipping.code import describe
-from ._shipping.project import Project
+from ._shipping.project import Project, steps_of
 from .bundle import Bundle
 from .call import module_name
 
@@ -114,10 +114,27 @@ def _language_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
     for path in request["files"]:
         bundle.add(path, f"the file {path}")
     project, listed = Project(bundle, is_live=False), set(request["listed"])
+    _add_imports(project, definition)
     project.complete(definition, listed)
     code = describe(project, definition, listed)
     local_packages.add(definition, bundle)
     return {"definition": definition, "code": code, "frozen": frozen.warning(bundle, None)}, bundle
+
+
+def _add_imports(project: Project, definition: dict[str, Any]) -> None:
+    """Adds the modules of the scripts. A cached step that names one, as in `python3 helper.py`, depends on it."""
+    bundle, named = project.bundle, set(project.bundle.files)
+    for path in sorted(it for it in named if it.endswith(".py")):
+        if not project.add_file(path)[0].statements and syntax.parse(bundle.files[path].content) is None:
+            remedy = "correct it, use a newer python3, or name the modules that it imports in `files`"
+            warnings.warn(
+                f"cannot find the imports of {path}: {sys.executable} cannot parse it; {remedy}", stacklevel=1
+            )
+    for step in (it for it in steps_of(definition) if "cache" in it):
+        text = json.dumps([step["kind"], step.get("env"), step.get("inputs")], ensure_ascii=False)
+        step["cache"]["files"].update(
+            {it: bundle.digest(it) for it in sorted(bundle.files.keys() - named) if it in text}
+        )
 
 
 def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:
@@ -185,6 +202,9 @@ def _import(file: str) -> Any:
     try:
         return load(path, module_name(path))
     except (Exception, SystemExit) as error:
+        if isinstance(error, NameError) and re.search(rb"(?m)^(\w+ *= *)?workflow\(", source) and not _imports(source):
+            remedy = f"rename it to {file.removesuffix('.py')}.star"
+            raise MesonError(f"cannot import {file}: it is in the workflow language, not in Python; {remedy}") from None
         if problem := _acts_as_script(error):
             remedy = f'{_as_script(file)}, or move that code below `if __name__ == "__main__":`'
             raise MesonError(f"cannot import {file} as a workflow: {problem}; {remedy}") from None
@@ -192,6 +212,10 @@ def _import(file: str) -> Any:
             raise
         report = _traceback(error, f"compile {file}")
         raise MesonError(f"{report}\nhelp: if {file} has no workflow, {_as_script(file)}") from None
+
+
+def _imports(source: bytes) -> bool:
+    return any(it.imports for it in syntax.statements(syntax.parse(source) or [], "", False))
 
 
 def _has_work_at_top_level(source: bytes) -> bool:

@@ -12,9 +12,8 @@ from typing import Any, NamedTuple
 
 from .. import MesonError, flow
 from .._shipping.targets import home_of
-
-_TABLE = re.compile(r"\s*\[+([^\]=]+)\]+\s*(#.*)?")
-_SETTING = re.compile(r"""\s*([\w.\-"' ]+)=\s*([^#]*?)\s*(#.*)?""")
+from .._values import toml
+from ..environment import decode
 
 
 class Folder(NamedTuple):
@@ -60,22 +59,21 @@ def _is_default(start: Path) -> bool:
 
 
 def _read(file: Path) -> bool:
-    """Reads lines, because Python before 3.11 has no parser for TOML."""
     try:
-        lines = file.read_text(encoding="utf-8-sig", errors="replace").splitlines()
+        text = decode(file.read_bytes())
     except OSError:
         return False
-    table, is_set = "", False
-    for number, line in enumerate(lines, 1):
-        if found := _TABLE.fullmatch(line):
-            table = f"{found[1]}."
-        elif found := _SETTING.fullmatch(line):
-            key = re.sub(r"""["'\s]""", "", table + found[1]).replace("_", "-")
-            if key == "tool.meson.in-place" and found[2] not in ("true", "false"):
-                raise MesonError(f"cannot read line {number} of {file}: write in-place = true, or in-place = false")
-            if key == "tool.meson.in-place":
-                is_set = found[2] == "true"
-            elif f"{key}.".startswith("tool.meson."):
-                remedy = "write the line in-place = true below [tool.meson]"
-                warnings.warn(f"Meson ignores line {number} of {file}; {remedy}", stacklevel=1)
-    return is_set
+    # A project without settings for Meson needs no parser, which Python before 3.11 lacks.
+    if not re.search(r"\bmeson(?![\w-])", text):
+        return False
+    tools = toml.parse(text, str(file)).get("tool")
+    settings = tools.get("meson", {}) if isinstance(tools, dict) else {}
+    remedy = "write in-place = true, or in-place = false, once below [tool.meson]"
+    if not isinstance(settings, dict):
+        raise MesonError(f"cannot read {file}: tool.meson is not a table; {remedy}")
+    values = [settings.pop(key) for key in ("in-place", "in_place") if key in settings]
+    if len(values) > 1 or not all(isinstance(it, bool) for it in values):
+        raise MesonError(f"cannot read {file}: invalid tool.meson.in-place; {remedy}")
+    for key in settings:
+        warnings.warn(f"Meson ignores tool.meson.{key} in {file}; {remedy}", stacklevel=1)
+    return any(values)

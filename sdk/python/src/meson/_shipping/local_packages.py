@@ -1,16 +1,20 @@
-"""Adds the packages that requirements and locks take from this machine: `.`, `-e ./lib`, wheels and `--find-links`.
+"""Completes the steps that install packages, for workflows in Python and in the language.
 
-Their files go into the bundle, and their digests into the id of the environment. So a change installs them again.
+It adds the files that requirements and locks need: included files, `.`, `-e ./lib`, wheels and `--find-links`. They go
+into the bundle, and their digests into the id of the environment. So a change installs the packages again.
 """
 
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import re
 from typing import Any
+from urllib.parse import unquote
 
-from .. import environment
+from .. import MesonError, environment
+from .._values import toml
 from ..bundle import SAME_PACKAGES, Bundle
 from . import ignored, modules
 from .project import argv_of, steps_of
@@ -19,27 +23,43 @@ _BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "MANIFEST.in")
 _USUAL_FILES = re.compile(r"README|LICEN[CS]E|COPYING|NOTICE|VERSION|requirements.*\.txt$", re.IGNORECASE)
 _NO_SOURCES = ("build", "dist", "node_modules", "tests", "test")
 _ARCHIVES = (".whl", ".tar.gz", ".zip")
-# A line of requirements with a path: `-e .[dev]`, `lib/x.whl` or `name @ file:./lib`.
-_PATH = re.compile(r"\s*(?:(?:-e|--editable)[=\s]*)?(?:[\w.\[\],-]+\s*@\s*)?(?:file:(?://)?)?([^-#\s;\[][^;\[#]*)")
+# A requirement with a path: `.[dev]`, `lib/x.whl` or `name @ file:./lib`.
+_PATH = re.compile(r"(?:[\w.\[\], -]+@\s*)?(file:(?://)?)?([^-;\[].*?)\s*(?:[;\[#].*|\s--.*)?")
 
 
 def add(definition: dict[str, Any], bundle: Bundle) -> None:
     for step in steps_of(definition):
         argv = argv_of(step)
-        if argv[1:3] == ["-I", "-c"] and argv[4:5] in (["requirements"], ["lock"]) and "produces" in step:
-            files = set() if argv[5] == SAME_PACKAGES else _files(argv[4], argv[5], bundle)
-            if files:
-                digests = "".join(f"{path} {bundle.digest(path)}\n" for path in sorted(files))
-                artifact = step["produces"][0]
-                artifact["id"] += f"-{hashlib.sha256(digests.encode()).hexdigest()[:16]}"
+        is_installer = argv[1:3] == ["-I", "-c"] and argv[4:5] in (["requirements"], ["lock"]) and "produces" in step
+        if is_installer and argv[5] != SAME_PACKAGES:
+            files = _files(argv, bundle)
+            digests = "".join(f"{path} {bundle.digest(path)}\n" for path in sorted(files))
+            step["produces"][0]["id"] += f"-{hashlib.sha256(digests.encode()).hexdigest()[:16]}"
 
 
-def _files(kind: str, source: str, bundle: Bundle) -> set[str]:
-    files: set[str] = set()
+def _files(argv: list[str], bundle: Bundle) -> set[str]:
+    """Returns the files that decide what is installed. Adds the argument with the indexes of a lock."""
+    source, files = argv[5], set()
+
+    def read(path: str) -> bytes:
+        added = bundle.add(path, f"the file {path} that {source} needs")
+        if added != [bundle.path_of(path)]:
+            raise MesonError(f"cannot use {path} in {source}: it is a folder; name the file in it")
+        files.update(added)
+        return bundle.files[added[0]].content
+
+    if argv[4] == "lock":
+        project = environment.beside(source, "pyproject.toml")
+        lock, settings = (toml.parse(environment.decode(read(it)), it) for it in (source, project))
+        paths, indexes = _in_lock(source, lock, settings)
+        # An argument is a template, in which `$` has a meaning.
+        argv[6:] = [json.dumps(indexes).replace("$", "\\u0024")]
+    else:
+        paths = [path for it in environment.read_requirements(source, read) for path in _in_requirements(it)]
     version = environment.beside(source, ".python-version")
     if os.path.isfile(os.path.join(bundle.root, version)):
         files.update(bundle.add(version, f"the Python version of {source}"))
-    for path in _in_lock(source, bundle) if kind == "lock" else _in_requirements(source, bundle):
+    for path in paths:
         full = os.path.join(bundle.root, path)
         # Agents may have an absolute path too.
         if os.path.isabs(path) or not os.path.exists(full):
@@ -49,26 +69,29 @@ def _files(kind: str, source: str, bundle: Bundle) -> set[str]:
     return files
 
 
-def _in_lock(source: str, bundle: Bundle) -> list[str]:
-    locked = environment.LOCKED.findall(environment.decode(bundle.files[source].content).replace("\r", ""))
-    # The project itself is not installed.
-    return [environment.beside(source, place) for *_, place in locked if "://" not in place and place != "."]
+def _in_lock(source: str, lock: dict[str, Any], project: dict[str, Any]) -> tuple[list[str], dict[str, list[str]]]:
+    """Returns the local paths, and the packages of each index that the project names. Agents may have no parser."""
+    named = json.dumps(project.get("tool", {}).get("uv", {}), ensure_ascii=False)
+    paths: dict[str, None] = {}
+    indexes: dict[str, list[str]] = {}
+    for package in lock.get("package", ()):
+        kind, place = next(iter(package.get("source", {}).items()), ("", "."))
+        # The project itself is not installed.
+        if "://" not in place and place != ".":
+            paths[environment.beside(source, place)] = None
+        if kind == "registry" and ("://" not in place or (place.rstrip("/") in named and "//pypi.org/" not in place)):
+            indexes.setdefault(place, []).append(f"{package['name']}=={package['version']}")
+    return list(paths), indexes
 
 
-def _in_requirements(source: str, bundle: Bundle) -> list[str]:
+def _in_requirements(file: environment.Requirements) -> list[str]:
     """Returns paths that begin in the root, as they do for pip in the folder of the workflow."""
-    paths, files = [], [source]
-    for file in files:
-        text = environment.decode(bundle.files[bundle.add(file, f"a file that {source} includes")[0]].content)
-        files += [other for other in environment.included(file, text) if other not in files]
-        folders = [it for it in environment.options(text, "--find-links", "-f") if "://" not in it]
-        paths += [*folders, *(environment.beside(file, folder) for folder in folders)]
-        for line in text.splitlines():
-            match = _PATH.match(line)
-            path = match[1].strip() if match else ""
-            is_path = path.startswith(".") or "/" in path or path.endswith(_ARCHIVES) or "-e" in line.split()[:1]
-            if is_path and "://" not in path:
-                paths.append(path)
+    folders = [it for it in file.values("-f") if "://" not in it]
+    paths = [*folders, *(environment.beside(file.path, folder) for folder in folders)]
+    for match in filter(None, map(_PATH.fullmatch, file.values(""))):
+        path = unquote(match[2]) if match[1] else match[2]
+        if (match[1] or path.startswith(".") or "/" in path or path.endswith(_ARCHIVES)) and "://" not in path:
+            paths.append(path)
     return paths
 
 
@@ -80,8 +103,8 @@ def _sources(folder: str, bundle: Bundle) -> list[str]:
         return [paths[name] for name in names if name.endswith(_ARCHIVES)]
     settings = ""
     for name in set(names).intersection(_BUILD_FILES):
-        with open(paths[name], encoding="utf-8", errors="replace") as file:
-            settings += file.read()
+        with open(paths[name], "rb") as file:
+            settings += environment.decode(file.read())
     words = set(re.findall(r"[\w.-]+", settings))
     words |= {word.replace("-", "_").lower() for word in words}
 

@@ -1,0 +1,1 @@
+../../../../../../python/src/meson/_values/toml.py
