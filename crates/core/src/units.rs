@@ -3,9 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};
+use jiff::SignedDuration;
+use jiff::civil::{Date, DateTime, Time};
+use jiff::fmt::temporal::Pieces;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+/// The Unix epoch in UTC. A `jiff::Timestamp` cannot hold 9999-12-31, which users write for "no end".
+const EPOCH: DateTime = jiff::civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 
 /// Milliseconds since the Unix epoch.
 #[derive(
@@ -26,14 +31,10 @@ impl Timestamp {
     }
 
     /// Formats the time as RFC 3339 in UTC with milliseconds: `2026-11-23T19:56:59.123Z`.
+    /// RFC 3339 ends with the year 9999, so a later time is shown as the end of that year.
     pub fn to_rfc3339(self) -> String {
-        self.to_utc().to_rfc3339_opts(SecondsFormat::Millis, true)
-    }
-
-    fn to_utc(self) -> DateTime<Utc> {
-        let ms = i64::try_from(self.0).ok();
-        ms.and_then(DateTime::from_timestamp_millis)
-            .unwrap_or(DateTime::<Utc>::MAX_UTC)
+        let time = EPOCH.saturating_add(std::time::Duration::from_millis(self.0));
+        format!("{time:.3}Z")
     }
 
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
@@ -52,14 +53,24 @@ impl FromStr for Timestamp {
 
     /// Parses RFC 3339, or a date, which means its first moment in UTC.
     fn from_str(text: &str) -> Result<Self, TimeError> {
-        let time = match NaiveDate::parse_from_str(text, "%Y-%m-%d") {
-            Ok(date) => Some(date.and_time(NaiveTime::MIN).and_utc()),
-            Err(_) => DateTime::parse_from_rfc3339(text).ok().map(Into::into),
+        let time = match Date::strptime("%Y-%m-%d", text) {
+            Ok(date) => Some(date.to_datetime(Time::midnight())),
+            Err(_) => in_utc(text),
         };
-        time.and_then(|time| u64::try_from(time.timestamp_millis()).ok())
+        let since = |time: DateTime| std::time::Duration::try_from(time.duration_since(EPOCH)).ok();
+        time.and_then(|time| u64::try_from(since(time)?.as_millis()).ok())
             .map(Self)
             .ok_or_else(|| TimeError(text.to_owned()))
     }
+}
+
+/// Converts a time with an offset to UTC.
+fn in_utc(text: &str) -> Option<DateTime> {
+    // jiff would read a leap second as the second before it.
+    let pieces = Pieces::parse(text).ok().filter(|_| !text.contains(":60"))?;
+    let offset = SignedDuration::from_secs(pieces.to_numeric_offset()?.seconds().into());
+    let local = pieces.date().to_datetime(pieces.time()?);
+    local.checked_sub(offset).ok()
 }
 
 /// A duration in milliseconds. Its text form is `"250ms"`, `"90s"`, `"15m"`, `"2h"` or `"7d"`.
@@ -277,8 +288,34 @@ mod tests {
             (1_709_251_199_999, "2024-02-29T23:59:59.999Z"),
             (1_795_463_819_123, "2026-11-23T19:56:59.123Z"),
             (4_107_542_400_000, "2100-03-01T00:00:00.000Z"),
+            (253_402_300_799_999, "9999-12-31T23:59:59.999Z"),
         ] {
             assert_eq!(Timestamp(ms).to_rfc3339(), text);
+            assert_eq!(text.parse(), Ok(Timestamp(ms)));
+        }
+        assert_eq!(Timestamp(u64::MAX).to_rfc3339(), "9999-12-31T23:59:59.999Z");
+    }
+
+    #[test]
+    fn time_is_read_exactly_or_refused() {
+        let read = |text: &str| text.parse().map(Timestamp::to_rfc3339).ok();
+        for (text, same) in [
+            ("2026-1-2", "2026-01-02T00:00:00.000Z"),
+            ("9999-12-31", "9999-12-31T00:00:00.000Z"),
+            ("2026-12-23 06:00:00.5+05:30", "2026-12-23T00:30:00.500Z"),
+            ("2026-12-23t06:00:00z", "2026-12-23T06:00:00.000Z"),
+        ] {
+            assert_eq!(read(text).as_deref(), Some(same), "{text}");
+        }
+        for text in [
+            "2026-02-30",
+            "26-12-23",
+            "2026-12-23T06:00:00",
+            "1969-12-31T23:59:59.9999Z",
+            "2016-12-31T23:59:60Z",
+            "9999-12-31T23:00:00-05:00",
+        ] {
+            assert_eq!(read(text), None, "{text}");
         }
     }
 

@@ -13,25 +13,17 @@ pub trait Files: Sync {
     fn bytes(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>>;
     /// Fails if the file is larger than `limit` bytes, or neither UTF-8 nor UTF-16 with a byte order mark.
     fn read(&self, path: &Path, limit: u64) -> io::Result<String> {
-        decode(&self.bytes(path, limit)?)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text"))
+        match encoding_rs::UTF_8.decode(&self.bytes(path, limit)?) {
+            (text, _, false) => Ok(text.into_owned()),
+            _ => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "it is not UTF-8 text",
+            )),
+        }
     }
     fn exists(&self, path: &Path) -> bool;
     /// Returns the names in a folder. `None`: the path is not a folder.
     fn list(&self, path: &Path) -> Option<Vec<OsString>>;
-}
-
-/// Returns a text without its byte order mark. Editors and PowerShell on Windows write one.
-pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16(&units).ok()
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    }
 }
 
 /// A folder on disk. Symbolic links that point outside of it are refused.

@@ -2,7 +2,6 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use chrono::DateTime;
 use meson_core::units::{Duration, Timestamp};
 use openidconnect::core::{CoreIdToken, CoreIdTokenVerifier};
 use openidconnect::{
@@ -97,7 +96,7 @@ impl IdToken {
         nonce: Option<&Nonce>,
         now: Timestamp,
     ) -> Result<(), ClaimsVerificationError> {
-        let now = DateTime::from_timestamp_millis(now.0.cast_signed()).unwrap_or_default();
+        let now = std::time::UNIX_EPOCH + std::time::Duration::from_millis(now.0);
         // With several audiences, `azp` names the one for which the token was issued.
         let is_authorized = self.claims.text("azp") == Some(audience);
         // The verifier of a public client refuses `none`, and all algorithms with a shared secret.
@@ -108,7 +107,7 @@ impl IdToken {
         )
         .allow_any_alg()
         .set_other_audience_verifier_fn(move |_| is_authorized)
-        .set_time_fn(move || now);
+        .set_time_fn(move || now.into());
         let check_nonce = |found: Option<&Nonce>| nonce.map_or(Ok(()), |own| own.verify(found));
         self.parsed.claims(&verifier, check_nonce).map(drop)
     }

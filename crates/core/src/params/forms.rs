@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, NaiveDate, NaiveDateTime};
+use jiff::civil::{Date, DateTime};
+use jiff::fmt::strtime;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
@@ -114,9 +115,7 @@ fn items(text: &str) -> Option<Vec<String>> {
 fn is_date(text: &str) -> bool {
     text.len() == 10
         && !text.starts_with("0000")
-        && text
-            .parse::<NaiveDate>()
-            .is_ok_and(|it| it.to_string() == text)
+        && text.parse::<Date>().is_ok_and(|it| it.to_string() == text)
 }
 
 /// Returns a time of ISO 8601 as Python writes it.
@@ -130,16 +129,10 @@ fn datetime(text: &str) -> Option<String> {
     let (time, zone) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
     let full = format!("{day}T{time}{}", if time.len() == 5 { ":00" } else { "" });
     let zone = zone.replace('Z', "+00:00");
-    let checked = DateTime::parse_from_rfc3339(&format!(
-        "{full}{}",
-        if zone.is_empty() { "Z" } else { &zone }
-    ));
-    let local: NaiveDateTime = checked.ok()?.naive_local();
-    Some(
-        local
-            .format("%Y-%m-%dT%H:%M:%S%.6f")
-            .to_string()
-            .replace(".000000", "")
-            + &zone,
-    )
+    let local = DateTime::strptime("%Y-%m-%dT%H:%M:%S%.f", &full).ok()?;
+    // jiff also reads numbers with one digit, leap seconds and offsets above one day. Python does not.
+    let is_offset = |offset: jiff::tz::Offset| zone.len() == 6 && offset.seconds().abs() < 86_400;
+    let is_valid = full.starts_with(&format!("{local:.0}"))
+        && (zone.is_empty() || is_offset(strtime::parse("%:z", &zone).ok()?.offset()?));
+    is_valid.then(|| format!("{local:.6}").replace(".000000", "") + &zone)
 }

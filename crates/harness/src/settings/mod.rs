@@ -344,7 +344,6 @@ impl Settings {
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        let text = text.trim_start_matches('\u{feff}');
         let settings: Self = match topology::is_of_mesond(text) {
             true => topology::copy(text)?,
             false => toml::from_str(text)?,

@@ -63,8 +63,7 @@ impl Faults {
     /// The file cannot be read, or is invalid.
     pub fn read(path: &Path) -> Result<Self> {
         let read = || {
-            let faults: Self =
-                toml::from_str(std::fs::read_to_string(path)?.trim_start_matches('\u{feff}'))?;
+            let faults: Self = toml::from_str(&std::fs::read_to_string(path)?)?;
             ensure!(!faults.all.is_empty(), "it has no fault; add a [[fault]]");
             for (key, limit) in [
                 ("command_limit_s", faults.command_limit_s),

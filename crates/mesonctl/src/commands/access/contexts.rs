@@ -95,21 +95,27 @@ pub(crate) fn run(
 
 impl Contexts {
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let text = match std::fs::read_to_string(path) {
-            Ok(text) => text,
+        let refuse = |cause: &dyn std::fmt::Display| {
+            let path = path.display();
+            Failure::input(format!("cannot read the saved contexts in {path}: {cause}"))
+        };
+        let bytes = match std::fs::read(path) {
+            Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
-            Err(error) => {
-                let path = path.display();
-                return Err(Failure::input(format!(
-                    "cannot read the saved contexts in {path}: {error}"
-                )));
-            }
+            Err(error) => return Err(refuse(&error)),
+        };
+        let (text, _, false) = encoding_rs::UTF_8.decode(&bytes) else {
+            return Err(refuse(
+                &"it is not UTF-8 text; correct the file or delete it",
+            ));
         };
         toml::from_str(&text).map_err(|error| {
             // The complete error quotes the line, which may contain a token.
-            let (path, message) = (path.display(), error.message());
-            Failure::input(format!(
-                "cannot read the saved contexts in {path}: {message}; correct the file or delete it"
+            let before = error.span().and_then(|it| text.get(..it.start));
+            let line = before.unwrap_or_default().matches('\n').count() + 1;
+            let message = error.message();
+            refuse(&format!(
+                "line {line}: {message}; correct the file or delete it"
             ))
         })
     }
@@ -290,6 +296,18 @@ mod tests {
     }
 
     #[test]
+    fn file_may_have_a_byte_order_mark() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("contexts.toml");
+        let text = "\u{feff}current = \"a\"\r\n";
+        let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [Vec::from(text), utf16] {
+            std::fs::write(&path, bytes).unwrap();
+            assert!(Contexts::read(&path).unwrap().is_current("a"));
+        }
+    }
+
+    #[test]
     fn error_for_a_damaged_file_hides_its_secrets() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("contexts.toml");
@@ -297,7 +315,7 @@ mod tests {
         match Contexts::read(&path) {
             Err(Failure::Input(text)) => {
                 assert!(
-                    text.contains("contexts.toml") && !text.contains("hush"),
+                    text.contains("contexts.toml: line 3") && !text.contains("hush"),
                     "{text}"
                 );
             }

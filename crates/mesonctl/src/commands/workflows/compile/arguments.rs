@@ -80,12 +80,16 @@ impl Arguments {
             ),
             (ParamType::String, false) => {}
             _ => {
-                let text = std::fs::read_to_string(path).map_err(|error| {
+                let unreadable = |cause: &dyn std::fmt::Display| {
                     Failure::input(format!(
-                        "cannot read the value of {name} from {shown}: {error}"
+                        "cannot read the value of {name} from {shown}: {cause}"
                     ))
-                })?;
-                let text = text.trim_start_matches('\u{feff}').trim();
+                };
+                let bytes = std::fs::read(path).map_err(|error| unreadable(&error))?;
+                let (text, _, false) = encoding_rs::UTF_8.decode(&bytes) else {
+                    return Err(unreadable(&"it is not UTF-8 text; save it as UTF-8"));
+                };
+                let text = text.trim();
                 // A list can have a line for each item.
                 let is_lines = text.contains('\n') && !text.starts_with('[');
                 return Ok(Some(match is_lines {
