@@ -84,7 +84,7 @@ pub(crate) async fn missing(
     let (owner, place) = destination.resolve(&state, &caller, &sight).await?;
     verify(&bytes, &digest)?;
     let index = projects::index_in(&bytes)?.unwrap_or_default();
-    Ok(HttpResponse::Ok().json(projects::missing(&state, &place, &owner, &index).await?))
+    Ok(HttpResponse::Ok().json(projects::missing(&place, &owner, &index).await?))
 }
 
 /// Sends a bundle. A user gets the files of a large project, so no client has to read an index.

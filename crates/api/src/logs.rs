@@ -6,7 +6,6 @@ use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Payload, Query};
 use meson_artifacts::{Error, LogChunk, LogInfo, LogKey, Stores};
 use meson_core::ids::{IdError, RunId, TaskId};
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::LogView;
 use meson_protocol::curves::METRICS;
 use meson_protocol::logs::{END, LogEnd, ORDER};
@@ -65,7 +64,6 @@ pub(crate) fn key(task: &str, stream: &str) -> Result<LogKey, Refusal> {
 }
 
 pub(crate) async fn append(
-    state: Data<ApiOptions>,
     place: Place,
     path: Path<(String, String)>,
     query: Query<AppendQuery>,

@@ -12,7 +12,6 @@ use futures::StreamExt;
 use meson_artifacts::project::{Index, read_chunks};
 use meson_artifacts::{Area, Digest, Error, Found, Located};
 use meson_core::owner::Owner;
-use meson_core::version::ClusterVersion;
 use meson_protocol::api::MissingChunks;
 use tokio::time::timeout;
 
@@ -33,7 +32,6 @@ pub(crate) fn index_in(bundle: &[u8]) -> Result<Option<Index>, Refusal> {
 }
 
 pub(crate) async fn missing(
-    state: &ApiOptions,
     place: &Place,
     owner: &Owner,
     index: &Index,

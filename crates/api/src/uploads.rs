@@ -9,7 +9,6 @@ use actix_web::web::{Data, Path, Payload, Query};
 use futures::{Stream, StreamExt};
 use meson_artifacts::{BlobStore, Digest, Error, MAX_LIST_BYTES, ParseDigestError};
 use meson_core::owner::Owner;
-use meson_core::version::ClusterVersion;
 use meson_engine::metrics::Metrics;
 use meson_protocol::task::UploadPlace;
 use prometheus_client::metrics::counter::Counter;
@@ -188,7 +187,6 @@ pub(crate) async fn argument_target(
 }
 
 pub(crate) async fn output_list(
-    state: Data<ApiOptions>,
     (caller, place): (Caller, Place),
     sight: Sight,
     uploads: Data<Uploads>,
@@ -196,11 +194,7 @@ pub(crate) async fn output_list(
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let store = place.files(&owner_of(caller))?;
-    unless_stalled(
-        &sight,
-        receive_list(&sight, &store, &uploads, &path.1, body),
-    )
-    .await
+    unless_stalled(&sight, receive_list(&store, &uploads, &path.1, body)).await
 }
 
 pub(crate) async fn argument_list(
@@ -213,11 +207,10 @@ pub(crate) async fn argument_list(
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let store = destination.area(&state, &caller, &sight).await?;
-    receive_list(&sight, &store, &uploads, &path, body).await
+    receive_list(&store, &uploads, &path, body).await
 }
 
 async fn receive_list(
-    sight: &Sight,
     store: &BlobStore,
     uploads: &Uploads,
     name: &str,
@@ -247,7 +240,6 @@ async fn receive_list(
 
 /// Stores an output after checking its digest.
 pub(crate) async fn output(
-    state: Data<ApiOptions>,
     (caller, place): (Caller, Place),
     sight: Sight,
     (uploads, detours): (Data<Uploads>, Data<Detours>),

@@ -15,7 +15,6 @@ use meson_core::{
     definition::Definition,
     ids::{RunId, TaskId},
     run::view::RunView,
-    version::ClusterVersion,
 };
 use meson_dsl::{Memory, Options};
 use meson_engine::{Coverage, Engine, EngineError, Submitter};

@@ -10,7 +10,6 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
 use meson_consensus::{ConsensusNode, FailureKind, FolderId, LogIndex, Shard, ShardId};
-use meson_core::version::ClusterVersion;
 use meson_engine::{machine::stored_version, standby::SET_ASIDE};
 use rand::{RngExt, seq::IndexedRandom};
 

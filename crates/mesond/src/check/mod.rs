@@ -10,7 +10,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use meson_artifacts::{BlobStore, Gate, Sight, Store, Stores};
-use meson_core::version::ClusterVersion;
 use meson_engine::files::FileError;
 use meson_engine::identity::Findings;
 use meson_protocol::api::KnownStore;

@@ -13,7 +13,6 @@ use meson_core::expression::{ArtifactRef, Piece, ResolvedText};
 use meson_core::run::{Failure, FailureClass, LaunchKind, LaunchSpec, SavedFolder};
 use meson_core::search::{Logged, Score};
 use meson_core::units::Bytes;
-use meson_core::version::ClusterVersion;
 use meson_engine::Engine;
 use meson_protocol::task::TaskResult;
 use serde_json::{Value, json};
