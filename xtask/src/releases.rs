@@ -49,19 +49,9 @@ pub(crate) fn previous(names: &[&str], profile: Profile) -> anyhow::Result<PathB
     provide(version, revision, names, profile)
 }
 
-/// Provides `mesonctl` and the Python package of the newest releases in `tests/released/clients.txt`, at most `count`.
-/// `tests/system/released` uses them.
-pub(crate) fn clients(count: usize) -> anyhow::Result<()> {
-    let released = root().join("tests/released");
-    for version in read(&released.join("clients.txt"))?
-        .lines()
-        .rev()
-        .take(count)
-    {
-        let revision = read(&released.join(version).join("revision"))?;
-        provide(version, revision.trim(), &["mesonctl"], Profile::Debug)?;
-    }
-    Ok(())
+/// Provides `mesonctl` of that release, for a long test in `tests/system/released`.
+pub(crate) fn client() -> anyhow::Result<()> {
+    previous(&["mesonctl"], Profile::Debug).map(drop)
 }
 
 /// Fails if GitHub Actions builds a tag that does not name the version of this source.

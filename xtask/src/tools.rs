@@ -212,7 +212,7 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
 const CLIENTS: Tool = Tool {
     names: &["released clients"],
     debian: &[],
-    install: |_| releases::clients(usize::MAX),
+    install: |_| releases::client(),
 };
 
 /// Packages from PyPI for the steps of the demo. `pyspark.ml` needs numpy but does not declare it.

@@ -1,9 +1,9 @@
 //! `cargo xtask test`: the checks and the tests, with the real Spark, R, Docker, Kubernetes and S3.
 //!
 //! ```text
-//! web interface ─ build, with clippy and rustdoc ─┬─ released client ──┬─ tests of Rust ────────────────────┬─ times
-//!               └ other checks ───────────────────┤                    ├─ tests of Python ─ of TypeScript ──┤
-//! installation ───────────────────────────────────┘                    └─ at low priority: simulations ─────┘
+//! web interface ─ build, with clippy and rustdoc ─┬─ tests of Rust ────────────────┬─ then also from the queue ─┬─ times
+//!               └ other checks ───────────────────┤─ at low priority: simulations ─┘                            │
+//! installation ───────────────────────────────────┘─ a queue: tests of Python, in parts, and of TypeScript ─────┘
 //! ```
 //!
 //! * [`rust`], [`python`], [`clusters`]: the commands of the suites.
@@ -21,6 +21,7 @@ mod workspace;
 use std::collections::BTreeSet;
 use std::panic::resume_unwind;
 use std::process::Command;
+use std::sync::Mutex;
 use std::thread::ScopedJoinHandle;
 
 use anyhow::ensure;
@@ -33,9 +34,11 @@ use self::workspace::Workspace;
 use crate::phases::Phases;
 use crate::shell::{self, say};
 use crate::tools::{Tool, Tools};
-use crate::{linters, releases, verify, web};
+use crate::{linters, verify, web};
 
 const BUILD: &str = "build of programs and tests";
+
+type Suite<'a> = Box<dyn FnOnce() -> anyhow::Result<()> + Send + 'a>;
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -92,8 +95,11 @@ impl TestRun {
     /// Runs all tests of the scope, even after one has failed.
     fn full(&self, scope: &Scope, verifies: bool) -> anyhow::Result<()> {
         let (tools, rust) = self.prepare(scope, verifies)?;
+        let queue = Mutex::new(self.other_languages(&tools, scope, verifies)?.into_iter());
+        let next = || queue.lock().ok()?.next();
+        let work = || Vec::from_iter(std::iter::from_fn(next).map(|suite| suite()));
         all_passed(std::thread::scope(|threads| {
-            let others = threads.spawn(|| self.other_languages(&tools, scope, verifies));
+            let others = threads.spawn(work);
             let mut results = Vec::new();
             if let Some(rust) = &rust {
                 let idle = threads.spawn(|| {
@@ -109,37 +115,45 @@ impl TestRun {
                 results.push(self.rust_suite(&tools, rust.command_for("full", scope)));
                 results.extend(joined(idle));
             }
+            // One pytest leaves most of the processors idle.
+            let third = threads.spawn(work);
+            results.extend(work());
+            results.extend(joined(third));
             results.extend(joined(others));
             results
         }))
     }
 
-    fn other_languages(
-        &self,
-        tools: &Tools,
-        scope: &Scope,
+    /// Returns the suites beside those of Rust. Any of them can run at the same time.
+    fn other_languages<'a>(
+        &'a self,
+        tools: &'a Tools,
+        scope: &'a Scope,
         verifies: bool,
-    ) -> Vec<anyhow::Result<()>> {
-        let mut results = Vec::new();
+    ) -> anyhow::Result<Vec<Suite<'a>>> {
+        let mut suites: Vec<Suite<'a>> = Vec::new();
         if scope.python {
-            match python::folders() {
-                Ok(folders) => results.extend(folders.iter().map(|folder| {
-                    self.quiet_suite(&format!("tests of {folder}"), tools, || python::all(folder))
-                })),
-                Err(error) => results.push(Err(error)),
+            for part in python::parts()? {
+                suites.push(Box::new(move || {
+                    self.quiet_suite(&format!("tests of {}", part.name), tools, || part.command())
+                }));
             }
-            results.extend(self.front_ends(tools, &format!("not ({})", python::LARGE)));
+            for version in python::OLDEST_AND_NEWEST {
+                let selection = format!("not ({})", python::LARGE);
+                suites.push(Box::new(move || self.front_end(tools, version, &selection)));
+            }
         } else {
-            results.push(self.python_files(tools, scope));
+            suites.push(Box::new(|| self.python_files(tools, scope)));
         }
-        if scope.typescript {
-            results.push(self.phase("tests of TypeScript", web::test));
-        }
-        // The build needs all processors, and the last tests of Rust do not.
-        if verifies {
-            results.push(self.phase("lints of TypeScript", linters::typescript));
-        }
-        results
+        // The build needs all processors, and the last tests do not. Both phases may install the same packages.
+        suites.push(Box::new(move || {
+            let tests = scope
+                .typescript
+                .then(|| self.phase("tests of TypeScript", web::test));
+            let lints = verifies.then(|| self.phase("lints of TypeScript", linters::typescript));
+            tests.into_iter().chain(lints).collect()
+        }));
+        Ok(suites)
     }
 
     fn python_files(&self, tools: &Tools, scope: &Scope) -> anyhow::Result<()> {
@@ -168,9 +182,6 @@ impl TestRun {
         if verifies && !rust.as_ref().is_some_and(|it| it.is_linted) {
             self.phases.run(verify::RUST_LINTS, verify::rust_lints)?;
         }
-        if scope.has_system_tests() {
-            self.phase("build of the released client", || releases::clients(1))?;
-        }
         Ok((tools, rust))
     }
 
@@ -196,14 +207,12 @@ impl TestRun {
         })
     }
 
-    /// Runs the selected tests of the front end on the oldest and the newest Python.
-    fn front_ends(&self, tools: &Tools, selection: &str) -> [anyhow::Result<()>; 2] {
-        python::OLDEST_AND_NEWEST.map(|version| {
-            self.quiet_suite(&format!("front end on Python {version}"), tools, || {
-                let mut pytest = python::front_end(Some(version))?;
-                pytest.args(["-k", selection]);
-                Ok(pytest)
-            })
+    /// Runs the selected tests of the front end on a version of Python.
+    fn front_end(&self, tools: &Tools, version: &str, selection: &str) -> anyhow::Result<()> {
+        self.quiet_suite(&format!("front end on Python {version}"), tools, || {
+            let mut pytest = python::front_end(Some(version))?;
+            pytest.args(["-k", selection]);
+            Ok(pytest)
         })
     }
 
@@ -246,6 +255,7 @@ impl TestRun {
             self.phases.run(BUILD, rust::build_programs)?;
             self.quiet_suite("referee for reuse", &Tools::new()?, python::reuse_referee)
         };
+        let large = |version| self.front_end(&Tools::new()?, version, python::LARGE);
         match filter {
             Some("differential") => differential(),
             Some("reuse-referee") => reuse(),
@@ -257,7 +267,7 @@ impl TestRun {
                 self.filtered("long", "_"),
                 differential(),
                 reuse(),
-                all_passed(self.front_ends(&Tools::new()?, python::LARGE).into()),
+                all_passed(python::OLDEST_AND_NEWEST.map(large).into()),
                 callbacks(),
                 cgroups(),
                 clusters(),

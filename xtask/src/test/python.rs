@@ -14,6 +14,9 @@ pub(super) const OLDEST_AND_NEWEST: [&str; 2] = ["3.9", "3.15"];
 
 const PACKAGE: &str = "sdk/python";
 
+/// Each part starts its own coordinator. Small parts let all processes of pytest end at about the same time.
+const FILES_PER_PART: usize = 8;
+
 /// The tests of the code that turns Python into workflows. It reads bytecode and frames, which differ between versions.
 const FRONT_END: &[&str] = &[
     "async_referee",
@@ -29,6 +32,7 @@ const FRONT_END: &[&str] = &[
     "meaning",
     "members",
     "placeholders",
+    "settings_files",
     "tuples",
 ];
 
@@ -37,7 +41,14 @@ pub(super) const LARGE: &str = "too_many_steps or remedy_for_many_calls or despi
 
 /// The packages of these tests. They have no versions, because no version supports each Python. Python compiles
 /// the few modules that they import.
-const FOR_FRONT_END: &[&str] = &["--no-compile", "pytest", "pandas", "pyarrow", "ipython"];
+const FOR_FRONT_END: &[&str] = &[
+    "--no-compile",
+    "pytest",
+    "pandas",
+    "pyarrow",
+    "ipython",
+    "tomli",
+];
 
 const FOR_CALLBACKS: &[&str] = &[
     "pytest",
@@ -61,20 +72,56 @@ const FOR_REFEREE: &[&str] = &[
     "alembic==1.20.1",
 ];
 
-/// Returns the Python package and the examples that have tests. A system test runs those of the Metaflow extension.
-pub(super) fn folders() -> anyhow::Result<BTreeSet<String>> {
-    let files = shell::files()?;
-    let examples = files.iter().filter_map(|file| {
-        let (folder, name) = file.rsplit_once('/')?;
-        let is_test = name.starts_with("test_") && name.ends_with(".py");
-        (is_test && folder.starts_with("examples/")).then_some(folder)
-    });
-    Ok(examples.chain([PACKAGE]).map(str::to_owned).collect())
+/// The tests for one process of pytest.
+pub(super) struct Part {
+    pub(super) name: String,
+    folder: String,
+    /// Empty: all of the folder.
+    files: Vec<String>,
 }
 
-/// Returns the command for all tests of a folder.
-pub(super) fn all(folder: &str) -> anyhow::Result<Command> {
-    pytest(&cache()?.join("venv"), folder)
+impl Part {
+    fn whole(folder: &str) -> Self {
+        Self {
+            name: folder.to_owned(),
+            folder: folder.to_owned(),
+            files: Vec::new(),
+        }
+    }
+
+    pub(super) fn command(&self) -> anyhow::Result<Command> {
+        let mut pytest = pytest(&cache()?.join("venv"), &self.folder, &self.name)?;
+        pytest.args(&self.files);
+        Ok(pytest)
+    }
+}
+
+/// Returns the examples that have tests, and the Python package in parts. A system test runs those of the Metaflow extension.
+pub(super) fn parts() -> anyhow::Result<Vec<Part>> {
+    let (mut examples, mut files) = (BTreeSet::new(), BTreeSet::new());
+    for file in shell::files()? {
+        let (folder, name) = file.rsplit_once('/').unwrap_or_default();
+        if !(name.starts_with("test_") && name.ends_with(".py")) {
+            continue;
+        }
+        if folder.starts_with("examples/") {
+            examples.insert(folder.to_owned());
+        }
+        files.extend(file.strip_prefix(&format!("{PACKAGE}/")).map(str::to_owned));
+    }
+    let files = Vec::from_iter(files);
+    let parts = (1..)
+        .zip(files.chunks(FILES_PER_PART))
+        .map(|(number, files)| Part {
+            name: format!("{PACKAGE}, part {number}"),
+            files: files.to_vec(),
+            ..Part::whole(PACKAGE)
+        });
+    Ok(examples
+        .iter()
+        .map(|it| Part::whole(it))
+        .chain(parts)
+        .collect())
 }
 
 /// Returns those files of the package that have not been deleted.
@@ -88,14 +135,14 @@ pub(super) fn existing(files: &BTreeSet<String>) -> Vec<&String> {
 
 /// Returns the command for these files with tests of the package.
 pub(super) fn some(files: &[&String]) -> anyhow::Result<Command> {
-    let mut pytest = all(PACKAGE)?;
+    let mut pytest = Part::whole(PACKAGE).command()?;
     pytest.args(files);
     Ok(pytest)
 }
 
 /// Returns the command that compares `local()` with a coordinator, and scripts with `sh`, on more examples.
 pub(super) fn differential() -> anyhow::Result<Command> {
-    let mut pytest = all(PACKAGE)?;
+    let mut pytest = Part::whole(PACKAGE).command()?;
     pytest
         .args(["tests/test_differential.py", "tests/test_shell_referee.py"])
         .env("MESON_EXAMPLES", "3");
@@ -106,7 +153,7 @@ pub(super) fn differential() -> anyhow::Result<Command> {
 pub(super) fn reuse_referee() -> anyhow::Result<Command> {
     let venv = cache()?.join("referee");
     setup::fast_venv(&venv, FOR_REFEREE)?;
-    let mut pytest = pytest(&venv, PACKAGE)?;
+    let mut pytest = pytest(&venv, PACKAGE, PACKAGE)?;
     pytest
         .arg("tests/test_reuse_referee.py")
         .env("MESON_EXAMPLES", "3");
@@ -124,7 +171,7 @@ pub(super) fn front_end(version: Option<&str>) -> anyhow::Result<Command> {
             setup::venv_of(&python, &venv, FOR_FRONT_END)?;
         }
     }
-    let mut pytest = pytest(&venv, PACKAGE)?;
+    let mut pytest = pytest(&venv, PACKAGE, PACKAGE)?;
     pytest.args(FRONT_END.iter().map(|name| format!("tests/test_{name}.py")));
     Ok(pytest)
 }
@@ -150,16 +197,17 @@ pub(super) fn with_torch(more: &[&str]) -> anyhow::Result<PathBuf> {
 /// Returns the command for the tests of the callbacks.
 pub(super) fn callbacks() -> anyhow::Result<Command> {
     with_torch(&[])?;
-    let mut pytest = pytest(&setup::conda_folder("callbacks"), PACKAGE)?;
+    let mut pytest = pytest(&setup::conda_folder("callbacks"), PACKAGE, PACKAGE)?;
     pytest.arg("tests/long_callbacks.py");
     Ok(pytest)
 }
 
-fn pytest(venv: &Path, folder: &str) -> anyhow::Result<Command> {
+/// The `name` tells the reports of one environment apart.
+fn pytest(venv: &Path, folder: &str, name: &str) -> anyhow::Result<Command> {
     let python = venv.join("bin/python3");
     setup::write_bytecode(&python, &root().join(PACKAGE).join("src"))?;
     let suite = venv.file_name().unwrap_or_default().display();
-    let report = slowest::report_of(&format!("{suite}-{}", folder.replace('/', "-")))?;
+    let report = slowest::report_of(&format!("{suite}-{}", name.replace('/', "-")))?;
     let mut pytest = program(python);
     pytest
         .arg(root().join("xtask/run_pytest.py"))

@@ -71,10 +71,6 @@ impl Scope {
         self.rust.iter().map(|(name, _)| name.as_str()).collect()
     }
 
-    pub(super) fn has_system_tests(&self) -> bool {
-        self.rust.contains(&(SYSTEM_TESTS.to_owned(), ""))
-    }
-
     /// Returns the tests of Rust as a filterset: <https://nexte.st/docs/filtersets/>
     pub(super) fn filterset(&self) -> String {
         let sets = self.rust.iter();
