@@ -355,7 +355,7 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
         },
         cluster: None,
         snapshots: Snapshots::default(),
-        retention: Retention::default(),
+        retention: Retention::forever(),
         verification: Verification::default(),
         store: StoreSections {
             default: StoreConfig::new(format!("file://{}", data.join(STORE).display())),

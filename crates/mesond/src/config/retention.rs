@@ -5,6 +5,8 @@ use meson_core::validate::MIN_RETENTION;
 use meson_engine::Retention as Kept;
 use serde::Deserialize;
 
+const FOREVER: &str = "forever";
+
 /// When runs and artifacts are deleted. Write a duration like `"90d"`, or `"forever"`. If the
 /// [nodes differ](../operations/nodes.md#change-a-setting), the longest time counts.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -26,6 +28,15 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
+    /// Keeps runs and artifacts until they are deleted. The store of one machine can have the only copy of a model.
+    pub(crate) fn forever() -> Self {
+        Self {
+            runs: Some(FOREVER.to_owned()),
+            artifacts: Some(FOREVER.to_owned()),
+            ..Self::default()
+        }
+    }
+
     /// Returns the key and the problem of an invalid value.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         self.read().map(drop)
@@ -46,7 +57,7 @@ impl Retention {
         ] {
             match text.as_deref() {
                 None => {}
-                Some("forever") => *value = None,
+                Some(FOREVER) => *value = None,
                 Some(text) => {
                     let duration: Duration = text
                         .parse()

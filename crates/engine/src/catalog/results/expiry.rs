@@ -90,9 +90,12 @@ impl<'l> Edit<'l> {
     }
 }
 
-/// Deletes the expired results of a shard. Does nothing if this coordinator does not lead it.
-pub(crate) async fn delete_unused(node: &Node, shard: &Shard) -> Result<(), EngineError> {
-    let retention = node.retention().artifacts;
+/// Deletes the results of a shard that were not used within `retention`. Does nothing if this coordinator does not lead it.
+pub(crate) async fn delete_unused(
+    node: &Node,
+    shard: &Shard,
+    retention: Option<meson_core::units::Duration>,
+) -> Result<(), EngineError> {
     let (Some(leader), Some(retention)) = (Leader::here(node, shard), retention) else {
         return Ok(());
     };

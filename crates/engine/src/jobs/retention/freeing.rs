@@ -11,7 +11,9 @@ use meson_protocol::api::{StoreFreed, StoreHolder, StoreUsage};
 use super::catalog::{SEARCH, Shards, failed};
 use super::ownership::own_stores;
 use super::search;
+use crate::catalog::results;
 use crate::foundation::error::EngineError;
+use crate::foundation::options::Retention;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Largest assumed difference between the clocks of two coordinators.
@@ -90,6 +92,12 @@ async fn safe_age(node: &Node, wanted: Duration) -> Result<(Duration, Option<Run
 pub(crate) async fn free(node: Node, older_than: Duration) -> Result<StoreFreed, EngineError> {
     let ((stores, own), catalog) = (stores(&node).await?, &Shards::all(&node));
     let (age, mut active_run) = safe_age(&node, older_than).await?;
+    // On one machine, cached results do not expire, and no other command deletes them.
+    if node.options().is_one_machine {
+        for shard in node.shards() {
+            results::delete_unused(&node, shard, Retention::default().artifacts).await?;
+        }
+    }
     // An unused definition keeps the files that it names. The first search marks it.
     let keep = units::Duration::from_secs(age.as_secs());
     for _ in 0..2 {

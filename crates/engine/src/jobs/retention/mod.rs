@@ -141,7 +141,8 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
     if let Err(error) = runs::delete(&node, &shard, is_interval, last).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete old runs, trying again later");
     }
-    if is_interval && let Err(error) = results::delete_unused(&node, &shard).await {
+    let artifacts = node.retention().artifacts;
+    if is_interval && let Err(error) = results::delete_unused(&node, &shard, artifacts).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused results, trying again later");
     }
     let Some(leader) = Leader::here(&node, &shard) else {

@@ -22,7 +22,7 @@ pub(crate) enum StoreCommand {
     Usage,
     /// Delete replaced checkpoints and other files that nothing refers to, without the usual grace period.
     ///
-    /// With `mesond dev`, also delete the folders of deleted runs and unused cache entries, but no downloaded models.
+    /// With `mesond dev`, also delete the folders of deleted runs, unused cache entries, and cached results that were not used for 90 days, but no downloaded models.
     Free {
         /// Keep younger files, except for replaced checkpoints. `0s` is safe while no client is submitting a run.
         #[arg(long, default_value = "1h", value_name = "TIME")]
