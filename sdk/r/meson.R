@@ -42,6 +42,9 @@ meson_must_stop <- function() file.exists(Sys.getenv("MESON_NOTICE"))
 # Logs metrics, like meson_log(step = epoch, loss = 0.4).
 meson_log <- function(..., step) {
   values <- vapply(list(...), as.numeric, 0)
+  if (sum(nzchar(names(values))) < length(values)) {
+    .meson_stop("cannot log a metric without a name: write meson_log(step = 1, loss = 0.4)")
+  }
   text <- ifelse(is.na(values), "NaN", .meson_number(values))
   cat(sprintf("%.0f %s %s\n", step, names(values), text), sep = "", file = Sys.getenv("MESON_METRICS"), append = TRUE)
 }

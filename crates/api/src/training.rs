@@ -27,6 +27,8 @@ use crate::uploads::{digest, owner_of};
 
 /// The default and the maximum of `limit`.
 const MAX_SHOWN: usize = 100;
+/// A response gets no further steps and iterations when it has this number of curves.
+const MAX_CURVES: usize = 20_000;
 /// The number of steps and iterations whose summaries are read at a time.
 const PARALLEL_READS: usize = 16;
 
@@ -163,41 +165,50 @@ pub(crate) async fn curves(
         .chunk_by(|(a, _), (b, _)| (&a.step, &a.iteration) == (&b.step, &b.iteration))
         .collect();
     let limit = query.limit.unwrap_or(MAX_SHOWN).min(MAX_SHOWN);
-    let omitted = all.len().saturating_sub(limit);
-    all.truncate(limit);
-    let tasks = all
-        .iter()
-        .copied()
-        .flatten()
-        .map(|(it, _)| task_of(&run, it))
-        .collect();
-    let read = futures::stream::iter(all).map(views);
-    let found: Vec<_> = read
-        .buffered(PARALLEL_READS)
-        .try_collect()
-        .await
-        .map_err(failed)?;
-    let mut curves: Vec<CurveView> = found.into_iter().flatten().collect();
-    let names = BTreeSet::from_iter(curves.iter().map(|it| it.name.clone()))
-        .into_iter()
-        .collect();
-    curves.retain(|it| query.name.as_ref().is_none_or(|name| it.name == *name));
-    Ok(HttpResponse::Ok().json(RunCurves {
-        curves,
-        names,
-        tasks,
-        omitted,
+    let mut found = RunCurves {
+        omitted: all.len(),
         missing,
-    }))
+        ..RunCurves::default()
+    };
+    all.truncate(limit);
+    let mut names = BTreeSet::new();
+    let mut read = futures::stream::iter(all)
+        .map(async |attempts| summaries(attempts).await.map(|it| (attempts, it)))
+        .buffered(PARALLEL_READS);
+    while found.curves.len() < MAX_CURVES
+        && let Some((attempts, mut summaries)) = read.try_next().await.map_err(failed)?
+    {
+        for summary in &mut summaries {
+            names.extend(summary.0.keys().cloned());
+            if let Some(wanted) = &query.name {
+                summary.0.retain(|name, _| name == wanted);
+            }
+        }
+        found.curves.extend(join(attempts, &summaries));
+        let tasks = attempts.iter().map(|(it, _)| task_of(&run, it));
+        found.tasks.extend(tasks);
+        found.omitted -= 1;
+    }
+    found.names.extend(names);
+    Ok(HttpResponse::Ok().json(found))
 }
 
-/// Joins the summaries of the attempts of one step or iteration.
+/// Returns all curves of one step or iteration.
 pub(crate) async fn views(attempts: &[(LogKey, Store)]) -> Result<Vec<CurveView>, Error> {
+    Ok(join(attempts, &summaries(attempts).await?))
+}
+
+async fn summaries(attempts: &[(LogKey, Store)]) -> Result<Vec<Summary>, Error> {
     let mut summaries = Vec::new();
     for (attempt, store) in attempts {
         // `put_summary` has checked it.
         summaries.extend(Summary::decode(&store.logs().summary(attempt).await?));
     }
+    Ok(summaries)
+}
+
+/// Joins the summaries of the attempts of one step or iteration.
+fn join(attempts: &[(LogKey, Store)], summaries: &[Summary]) -> Vec<CurveView> {
     let mut by_name: BTreeMap<&String, Vec<&Curve>> = BTreeMap::new();
     for (name, curve) in summaries.iter().flat_map(|it| &it.0) {
         by_name.entry(name).or_default().push(curve);
@@ -224,7 +235,7 @@ pub(crate) async fn views(attempts: &[(LogKey, Store)]) -> Result<Vec<CurveView>
             not_finite: sum(|it| it.not_finite),
         }
     };
-    Ok(by_name.into_iter().map(view).collect())
+    by_name.into_iter().map(view).collect()
 }
 
 pub(crate) async fn cost(state: Data<ApiOptions>, run: Path<String>) -> Response {

@@ -11,12 +11,14 @@ use crate::wire;
 
 /// The stream with a line for each value: the step, the name and the value.
 pub const METRICS: &str = "metrics";
-/// Maximum number of metrics of an attempt.
-pub const MAX_METRICS: usize = 200;
+/// Maximum number of metrics of an attempt. Even with the longest names, their shortest curves fit into a summary.
+pub const MAX_METRICS: usize = 10_000;
 pub const MAX_NAME_BYTES: usize = 200;
 pub const MAX_SUMMARY_BYTES: usize = 4 << 20;
 /// Maximum number of ranges in a stored curve.
 const STORED_RANGES: usize = 256;
+/// The widest ranges have the negative steps and the other ones.
+const FEWEST_RANGES: usize = 2;
 /// The number of ranges in a chart.
 const SHOWN_RANGES: i128 = 100;
 
@@ -27,7 +29,7 @@ pub type Point = (i64, f64);
 pub fn parse_line(line: &str) -> Option<(&str, Point)> {
     let (step, rest) = line.trim().split_once(char::is_whitespace)?;
     let (name, value) = rest.rsplit_once(char::is_whitespace)?;
-    let name = Some(name.trim()).filter(|it| (1..=MAX_NAME_BYTES).contains(&it.len()))?;
+    let name = Some(name.trim()).filter(|it| !it.is_empty())?;
     Some((name, (step.parse().ok()?, value.parse().ok()?)))
 }
 
@@ -76,10 +78,36 @@ impl Curve {
             return;
         }
         widen(&mut self.ranges, point.0 >> self.width, point);
-        while self.ranges.len() > STORED_RANGES {
+        self.merge_ranges(STORED_RANGES);
+    }
+
+    fn merge_ranges(&mut self, most: usize) {
+        while self.ranges.len() > most {
             self.width += 1;
             for point in extremes(&std::mem::take(&mut self.ranges)) {
                 widen(&mut self.ranges, point.0 >> self.width, point);
+            }
+        }
+    }
+}
+
+impl Summary {
+    /// Merges ranges of the longest curves until the summary fits into its message, and returns that message. Each curve
+    /// keeps its last, lowest and highest value.
+    ///
+    /// # Errors
+    /// The summary has more than [`MAX_METRICS`] curves, and does not fit even with the fewest ranges.
+    pub fn fit(&mut self) -> Result<Vec<u8>, wire::WireError> {
+        loop {
+            let longest = self.0.values().map(|it| it.ranges.len()).max();
+            match (self.encode(), longest) {
+                (Err(wire::WireError::TooLong { .. }), Some(longest))
+                    if longest > FEWEST_RANGES =>
+                {
+                    let most = (longest / 2).max(FEWEST_RANGES);
+                    self.0.values_mut().for_each(|it| it.merge_ranges(most));
+                }
+                (encoded, _) => return encoded,
             }
         }
     }
@@ -143,6 +171,22 @@ mod tests {
         assert_eq!(
             Summary::decode(&summary.encode().unwrap()).unwrap(),
             summary
+        );
+    }
+
+    #[test]
+    fn largest_summary_fits_with_its_extremes() {
+        let steps = [i64::MIN, i64::MIN / 2, i64::MAX / 2, i64::MAX];
+        let mut largest = curve(steps.into_iter().zip([2.0, 1.0, 4.0, 3.0]));
+        (largest.values, largest.not_finite) = (u64::MAX, u64::MAX);
+        let names = (0..MAX_METRICS).map(|it| format!("{it:0MAX_NAME_BYTES$}"));
+        let mut summary = Summary(names.map(|it| (it, largest.clone())).collect());
+        let stored = Summary::decode(&summary.fit().unwrap()).unwrap();
+        assert_eq!(stored.0.len(), MAX_METRICS);
+        let shown = chart(&[stored.0.values().next().unwrap()]);
+        assert_eq!(
+            Vec::from_iter(shown.iter().map(|it| it.1)),
+            [2.0, 1.0, 4.0, 3.0]
         );
     }
 

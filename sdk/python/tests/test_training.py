@@ -119,6 +119,7 @@ def train():
     (folder / "rank").write_text(rank)
     for epoch in epochs(5):
         seen.append(epoch)
+        meson.log(step=epoch, loss=1)
         if epoch == 3 and rank == "1":
             die_once()
     return seen
@@ -128,7 +129,13 @@ def flow():
     return train()
 
 if __name__ == "__main__":
-    print(flow.submit().result)
+    from meson.client import Client
+    run = flow.submit()
+    print(run.result)
+    deadline = time.monotonic() + 60
+    while b"only the metrics of rank 0" not in Client().open("GET", f"/v1/tasks/{run.id}.train.2-1/logs/stderr").read():
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
 """
     assert run(project, code) == "[3, 4]"
 
@@ -142,8 +149,7 @@ if [ $MESON_ATTEMPT = 1 ]; then
   echo 8 > $MESON_CHECKPOINT/kept; exit 1
 fi
 echo kept=$(cat $MESON_CHECKPOINT/kept) >> $MESON_OUTPUT
-echo low loss >> $MESON_METRICS
-seq 100000 | sed 's/.*/& name& 1/' >> $MESON_METRICS''')
+printf '1 no/line/feed 0.5' >> $MESON_METRICS''')
 fit = r(call = "fit.R:fit", outputs = ["kept"], retries = 1)
 workflow(name = "files", flow = shell | fit)
 """
@@ -153,6 +159,7 @@ fit <- function() {
   if (file.exists(file)) return(list(kept = readRDS(file)))
   saveRDS(9, file)
   meson_log(step = 100000, loss = 0.25, other = NA)
+  stopifnot(inherits(try(meson_log(0.5, step = 1), silent = TRUE), "try-error"))
   meson_checkpoint()
   stop("not yet")
 }
@@ -164,10 +171,7 @@ fit <- function() {
         ([100000], 0.25),
         ([], None),
     ]
-    assert len(ctl(project, "metrics", id, "shell")["names"]) == 200
-    log = project.start("mesonctl", "logs", id, "shell")
-    assert '"low loss" of $MESON_METRICS is left out' in log.stdout + log.stderr
-    assert "at most 200" in log.stdout + log.stderr
+    assert ctl(project, "metrics", id, "shell")["names"] == ["no/line/feed"]
 
 
 def test_event_files_of_tensorboard_become_curves(project):

@@ -445,8 +445,10 @@ impl Attempt<'_> {
             gpu,
             ..usage
         };
+        let lost_metrics = training.failure().await;
         match cause {
             _ if interruption == Some(Interruption::Stopped) => killed(usage),
+            _ if let Some(failure) = lost_metrics => failed(failure, usage),
             _ if interruption == Some(Interruption::Warned) => failed(
                 TaskFailure::infrastructure(
                     "the step has stopped before the announced end of its Slurm job",

@@ -45,8 +45,9 @@ const ASK_WITHIN: Duration = Duration::from_secs(2);
 const UNUSED_SHARE: f64 = 0.5;
 /// The executor looks for a request only after this time, so shorter calls need no watch.
 const LOOK_AFTER: Duration = Duration::from_millis(25);
-/// The pause between two reads of the metrics. It is longer by a second for each `SUMMARY_BYTES_PER_SECOND`.
+/// The pause between two reads of the metrics.
 const READ_EVERY: Duration = Duration::from_secs(1);
+/// A large summary is uploaded less often, at this rate.
 const SUMMARY_BYTES_PER_SECOND: f64 = 100_000.0;
 /// After the end of the step, its last summary must be uploaded within this time.
 const FINISH_WITHIN: Duration = Duration::from_secs(30);
@@ -85,6 +86,7 @@ pub(super) struct Training<'a> {
     has_ended: CancellationToken,
     has_notice: AtomicBool,
     has_saved_after_notice: CancellationToken,
+    has_succeeded: AtomicBool,
     is_stopped: AtomicBool,
     is_paused: AtomicBool,
 }
@@ -126,6 +128,7 @@ impl<'a> Training<'a> {
             has_ended: CancellationToken::new(),
             has_notice: false.into(),
             has_saved_after_notice: CancellationToken::new(),
+            has_succeeded: false.into(),
             is_stopped: false.into(),
             is_paused: false.into(),
         };
@@ -147,6 +150,8 @@ impl<'a> Training<'a> {
                 never = self.kill_if_lost() => match never {},
             };
             self.attempt.files.inspect();
+            let is_done = has_succeeded(&result) && self.stop.borrow().is_none();
+            self.has_succeeded.store(is_done, Ordering::Relaxed);
             self.has_ended.cancel();
             // Another task of a gang may have seen its notice, and told this one. Slurm may signal the step itself.
             let is_alone = self.attempt.payload.spec.gang.is_single()
@@ -208,6 +213,11 @@ impl<'a> Training<'a> {
         if self.may_save() {
             sleep(notice_time(stop.limit())).await;
         }
+    }
+
+    /// Returns the failure of a step that has logged a value which cannot be kept.
+    pub(super) async fn failure(&self) -> Option<TaskFailure> {
+        self.metrics.lock().await.failure()
     }
 
     /// Commits the last score of a trial that has succeeded.
@@ -492,34 +502,46 @@ impl<'a> Training<'a> {
         self.has_ended.cancelled().await;
     }
 
+    /// Reads the new metrics. Stops the step at once if it is going to fail because of them.
+    async fn read_metrics(&self) {
+        let mut metrics = Arc::clone(&self.metrics).lock_owned().await;
+        let has_succeeded = self.has_succeeded.load(Ordering::Relaxed);
+        let read = blocking(move || {
+            metrics.read(has_succeeded);
+            metrics.failure().is_some()
+        });
+        if read.await.is_ok_and(|fails| fails) && self.stop.borrow().is_none() {
+            self.stop.send_replace(Some(DEFAULT_GRACE.into()));
+        }
+    }
+
     /// Returns the size of the uploaded summary.
     async fn update_metrics(&self) -> usize {
-        let mut metrics = Arc::clone(&self.metrics).lock_owned().await;
-        let read = blocking(move || {
-            metrics.read();
-            metrics
-        });
-        match read.await {
-            Ok(mut metrics) => metrics.upload(self.attempt.coordinators).await,
-            Err(_) => 0,
-        }
+        self.read_metrics().await;
+        let mut metrics = self.metrics.lock().await;
+        metrics.upload(self.attempt.coordinators).await
     }
 
     async fn follow_metrics(&self) -> Infallible {
         let (since, mut pause, mut is_used) = (Instant::now(), READ_EVERY, false);
+        let mut next_upload = since;
         loop {
             sleep(pause).await;
             self.attempt.workdir.sees_other_run();
-            let sent = self.update_metrics().await;
-            is_used |= sent > 0;
+            if Instant::now() < next_upload {
+                self.read_metrics().await;
+            } else {
+                let sent = self.update_metrics().await;
+                next_upload = Instant::now()
+                    + Duration::from_secs_f64(sent as f64 / SUMMARY_BYTES_PER_SECOND);
+                is_used |= sent > 0;
+            }
             if self.attempt.payload.spec.reports_at_once {
                 let _turn = self.reporting.lock().await;
                 self.report_scores().await;
             }
             pause = match is_used {
-                true => {
-                    READ_EVERY + Duration::from_secs_f64(sent as f64 / SUMMARY_BYTES_PER_SECOND)
-                }
+                true => READ_EVERY,
                 false => (since.elapsed().mul_f64(UNUSED_SHARE)).clamp(READ_EVERY, 5 * READ_EVERY),
             };
         }
@@ -527,6 +549,15 @@ impl<'a> Training<'a> {
 
     async fn finish_metrics(&self) {
         self.update_metrics().await;
+        let Attempt { payload, logs, .. } = self.attempt;
+        // After a failure, the last line of the log is its reason.
+        if payload.spec.task.rank > 0
+            && self.has_succeeded.load(Ordering::Relaxed)
+            && logs.metrics.watch().borrow().bytes > 0
+        {
+            logs.stderr
+                .note("curves and scores have only the metrics of rank 0, not those of this task");
+        }
         while self.attempt.coordinators.count() > 0 && !self.metrics.lock().await.is_uploaded() {
             sleep(READ_EVERY).await;
             self.update_metrics().await;

@@ -1,6 +1,7 @@
 //! The metrics of an attempt: the lines of `MESON_METRICS`, and the scalars in event files of TensorBoard.
 //!
-//! All values go to a stream beside the logs. Their [`Summary`] is uploaded whenever it has changed.
+//! All values go to a stream beside the logs. Their [`Summary`] is uploaded whenever it has changed. If a value cannot be
+//! kept, the attempt [fails](Metrics::failure).
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -11,6 +12,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use meson_artifacts::Digest;
+use meson_core::text::without_middle;
 use meson_protocol::curves::{MAX_METRICS, MAX_NAME_BYTES, Point, Summary, parse_line};
 use meson_protocol::files::open_file;
 use meson_protocol::task::SaveTraining;
@@ -19,6 +22,7 @@ use crate::attempt::folder::Folder;
 use crate::attempt::layout::METRICS;
 use crate::attempt::masking::Masker;
 use crate::client::coordinators::Coordinators;
+use crate::failure::TaskFailure;
 use crate::telemetry::curve_names::CurveNames;
 use crate::telemetry::logs::Logs;
 use crate::telemetry::logs::capture::Log;
@@ -29,8 +33,13 @@ use crate::telemetry::tensorboard::EventFiles;
 const SEPARATE: &str = "metrics.separate";
 /// The size of one read. No line may be longer.
 const READ_BYTES: usize = 64 << 10;
-/// A summary is sent again later if its upload takes longer.
+/// A summary is sent again later if its upload takes longer. Each `SENT_BYTES_PER_SECOND` add a second.
 const SEND_WITHIN: Duration = Duration::from_secs(5);
+const SENT_BYTES_PER_SECOND: usize = 250_000;
+/// After this number of values, the summary is cut to the size of its message. This limits its memory.
+const FIT_AFTER: usize = 100_000;
+/// The length of the digest that keeps shortened names apart.
+const DIGEST_CHARS: usize = 8;
 
 /// What a checkpoint keeps of the metrics.
 #[derive(Debug, Clone, Default)]
@@ -58,6 +67,10 @@ struct Values {
     step: Option<i64>,
     summary: Summary,
     has_changed: bool,
+    /// The number of all values.
+    count: usize,
+    /// The first reason why a value was not kept.
+    failure: Option<TaskFailure>,
     /// The lines for `stream` since the last flush.
     lines: String,
     stream: Log,
@@ -73,6 +86,11 @@ impl Values {
             curve.add(point);
             self.has_changed = true;
             let _ = writeln!(self.lines, "{} {name} {:?}", point.0, point.1);
+            self.count += 1;
+            if self.count.is_multiple_of(FIT_AFTER) {
+                self.flush();
+                let _ = self.summary.fit();
+            }
             if self.metric.as_deref() == Some(name) {
                 self.scores.add(point);
                 if self
@@ -85,13 +103,9 @@ impl Values {
             }
             return;
         }
-        let clean = self.masker.mask(name).replace(char::is_control, " ");
-        if clean.len() > MAX_NAME_BYTES {
-            self.note("name", || {
-                format!("a metric is left out: its name has more than {MAX_NAME_BYTES} bytes")
-            });
-        } else if self.summary.0.len() >= MAX_METRICS && !self.summary.0.contains_key(&clean) {
-            self.note("count", || format!("the metric {clean:?} and further ones are left out: a step has at most {MAX_METRICS}"));
+        let clean = shortened(self.masker.mask(name).replace(char::is_control, " "));
+        if self.summary.0.len() >= MAX_METRICS && !self.summary.0.contains_key(&clean) {
+            self.fail(|| format!("cannot log the metric {clean:?}: a step can have at most {MAX_METRICS} metrics; write such values to a file"));
         } else {
             self.summary.0.entry(clean.clone()).or_default();
             self.add(&clean, point);
@@ -105,12 +119,43 @@ impl Values {
         }
     }
 
+    fn add_line(&mut self, line: &str) {
+        match parse_line(line) {
+            Some((name, point)) => self.add(name, point),
+            None if line.trim().is_empty() => {}
+            None => {
+                let line = self.masker.mask(line);
+                self.fail(|| {
+                    format!(
+                        "cannot read the line {:?} of $MESON_METRICS: write an integer, a name and a number, like `3 loss 0.4`",
+                        &line[..line.floor_char_boundary(80)]
+                    )
+                });
+            }
+        }
+    }
+
+    fn fail(&mut self, reason: impl FnOnce() -> String) {
+        self.failure
+            .get_or_insert_with(|| TaskFailure::permanent(reason()));
+    }
+
     /// Names the first problem of each kind in the log.
     fn note(&mut self, kind: &'static str, text: impl FnOnce() -> String) {
         if self.noted.insert(kind) {
             self.stderr.note(&text());
         }
     }
+}
+
+/// Cuts the middle out of a name that is too long. The path of a folder with event files can make it so.
+fn shortened(name: String) -> String {
+    if name.len() <= MAX_NAME_BYTES {
+        return name;
+    }
+    let digest = Digest::of(name.as_bytes()).to_hex();
+    let ends = without_middle(&name, MAX_NAME_BYTES - DIGEST_CHARS - 1);
+    format!("{ends}~{}", &digest[..DIGEST_CHARS])
 }
 
 impl Metrics {
@@ -139,6 +184,8 @@ impl Metrics {
                 scores: Scores::default(),
                 summary: Summary::default(),
                 has_changed: false,
+                count: 0,
+                failure: None,
                 lines: String::new(),
                 stream: logs.metrics.clone(),
                 stderr: logs.stderr.clone(),
@@ -163,28 +210,27 @@ impl Metrics {
     }
 
     /// Reads everything that the step has written since the last call. Blocks the thread.
-    pub(crate) fn read(&mut self) {
-        if let Err(error) = self.read_lines()
+    ///
+    /// After a success, the last line needs no line feed. Otherwise it may be incomplete.
+    pub(crate) fn read(&mut self, has_succeeded: bool) {
+        if let Err(error) = self.read_lines(has_succeeded)
             && error.kind() != io::ErrorKind::NotFound
         {
-            self.values
-                .note("file", || format!("cannot read $MESON_METRICS: {error}"));
-        }
-        for root in &self.roots {
-            self.events.search(root);
-        }
-        if self.events.is_full {
-            self.values.note("event files", || {
-                let limit = super::tensorboard::MAX_FILES;
-                format!("the step has more than {limit} event files of TensorBoard, so some curves are missing")
-            });
+            let reason =
+                || format!("cannot read $MESON_METRICS: {error}; only append to this file");
+            // While the step runs, a later read may succeed.
+            match has_succeeded {
+                true => self.values.fail(reason),
+                false => self.values.note("file", reason),
+            }
         }
         let is_separate =
             LazyCell::new(|| self.training.entry(SEPARATE).symlink_metadata().is_ok());
-        let is_damaged = self.events.read(|name, point| match *is_separate {
+        let mut add = |name: &str, point| match *is_separate {
             true => self.values.add(&format!("tensorboard/{name}"), point),
             false => self.values.add(name, point),
-        });
+        };
+        let is_damaged = self.events.read(&self.roots, has_succeeded, &mut add);
         if is_damaged {
             self.values.note("event", || {
                 "a damaged record in an event file of TensorBoard is left out".to_owned()
@@ -193,7 +239,12 @@ impl Metrics {
         self.values.flush();
     }
 
-    fn read_lines(&mut self) -> io::Result<()> {
+    /// Returns why the attempt must fail, if it has logged a value that cannot be kept.
+    pub(crate) fn failure(&self) -> Option<TaskFailure> {
+        self.values.failure.clone()
+    }
+
+    fn read_lines(&mut self, has_succeeded: bool) -> io::Result<()> {
         let file = open_file(&self.training.entry(METRICS))?;
         let (size, mut block) = (file.metadata()?.len(), vec![0; READ_BYTES]);
         if size < self.offset {
@@ -203,23 +254,12 @@ impl Metrics {
             let count = file.read_at(&mut block, self.offset)?;
             let end = match block[..count].iter().rposition(|it| *it == b'\n') {
                 Some(last) => last + 1,
-                None if count == READ_BYTES => count,
+                None if count == READ_BYTES || has_succeeded && count > 0 => count,
                 None => break,
             };
             self.offset += end as u64;
-            for line in String::from_utf8_lossy(&block[..end])
-                .lines()
-                .filter(|it| !it.trim().is_empty())
-            {
-                match parse_line(line) {
-                    Some((name, point)) => self.values.add(name, point),
-                    None => self.values.note("line", || {
-                        format!(
-                            "the line {:?} of $MESON_METRICS is left out; write a whole number, a name and a value, like `3 loss 0.4`",
-                            &line[..line.floor_char_boundary(80)]
-                        )
-                    }),
-                }
+            for line in String::from_utf8_lossy(&block[..end]).lines() {
+                self.values.add_line(line);
             }
             self.values.flush();
         }
@@ -236,15 +276,13 @@ impl Metrics {
 
     /// Uploads the summary if it has changed, and returns the number of sent bytes.
     pub(crate) async fn upload(&mut self, coordinators: &Coordinators) -> usize {
-        let body = self
-            .values
-            .has_changed
-            .then(|| self.values.summary.encode());
+        let body = self.values.has_changed.then(|| self.values.summary.fit());
         let Some(Ok(body)) = body.map(|it| it.map(bytes::Bytes::from)) else {
             return 0;
         };
         let path = format!("/v1/tasks/{}/curves", coordinators.task());
-        let sent = coordinators.request(SEND_WITHIN, |client, url| {
+        let limit = SEND_WITHIN + Duration::from_secs((body.len() / SENT_BYTES_PER_SECOND) as u64);
+        let sent = coordinators.request(limit, |client, url| {
             client.put(format!("{url}{path}")).body(body.clone())
         });
         // A refused summary is not sent again.

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use meson_protocol::curves::Point;
 use meson_protocol::files::open_file;
@@ -20,8 +21,11 @@ use crate::telemetry::curve_names::CurveNames;
 /// A search looks at this many entries in their order, and divides as many among the folders. It goes down to this depth.
 const MAX_ENTRIES: usize = 5_000;
 const MAX_DEPTH: usize = 10;
-pub(crate) const MAX_FILES: usize = 64;
-/// The clock of a file server can be behind by this many seconds. Such files get only half of the places.
+/// Replaces `MAX_ENTRIES` in the last search of a step that has event files. `add_scalars` writes a folder for each curve.
+const MAX_LAST_ENTRIES: usize = 50_000;
+/// The number of files that stay open. An open file is read to its end, even if the step deletes it.
+const MAX_OPEN: usize = 64;
+/// The clock of a file server can be behind by this many seconds.
 const SKEW: f64 = 600.0;
 /// Larger records are images or graphs, and are not read.
 const MAX_RECORD_BYTES: u64 = 1 << 20;
@@ -94,8 +98,13 @@ impl Value {
     }
 }
 
+/// The inode and the time of creation. A new file can get the inode of a deleted one.
+type FileId = (u64, Option<SystemTime>);
+
+/// Takes a value of the metric with this name.
+type Found<'a> = &'a mut dyn FnMut(&str, Point);
+
 struct EventFile {
-    file: File,
     /// The beginning of the next record.
     offset: u64,
     /// What comes before each tag.
@@ -131,36 +140,42 @@ impl Place {
 
 /// The event files of an attempt.
 pub(crate) struct EventFiles {
-    /// By inode.
-    files: BTreeMap<u64, EventFile>,
+    files: BTreeMap<FileId, EventFile>,
+    open: BTreeMap<FileId, File>,
     /// In other folders than these, the name of a metric begins with their path.
     pub(crate) names: CurveNames,
     /// Seconds since 1970. Earlier events have come with the workflow or a checkpoint.
     since: f64,
-    /// Whether a new file has found no place.
-    pub(crate) is_full: bool,
+    is_damaged: bool,
 }
 
 impl EventFiles {
     pub(crate) fn new(since: f64, names: CurveNames) -> Self {
         Self {
             files: BTreeMap::new(),
+            open: BTreeMap::new(),
             names,
             since,
-            is_full: false,
+            is_damaged: false,
         }
     }
 
-    /// Opens the new event files below a folder.
-    pub(crate) fn search(&mut self, root: &Path) {
-        // A step may delete a folder at any time.
-        let _ = self.search_in(
-            root,
-            &Place::default(),
-            MAX_DEPTH,
-            &mut MAX_ENTRIES.clone(),
-            MAX_ENTRIES,
-        );
+    /// Passes on the new scalars of the event files below the `roots`. Returns whether a record was damaged.
+    pub(crate) fn read(&mut self, roots: &[PathBuf], is_last: bool, found: Found<'_>) -> bool {
+        self.search(roots, MAX_ENTRIES, found);
+        if is_last && !self.files.is_empty() {
+            self.search(roots, MAX_LAST_ENTRIES, found);
+        }
+        self.read_open(found);
+        self.is_damaged
+    }
+
+    fn search(&mut self, roots: &[PathBuf], entries: usize, found: Found<'_>) {
+        for root in roots {
+            let (place, mut budget) = (Place::default(), entries);
+            // A step may delete a folder at any time.
+            let _ = self.search_in(root, &place, MAX_DEPTH, &mut budget, entries, found);
+        }
     }
 
     /// A folder may read its `share` even after a data set has used up the common `budget`.
@@ -171,6 +186,7 @@ impl EventFiles {
         depth: usize,
         budget: &mut usize,
         mut share: usize,
+        found: Found<'_>,
     ) -> io::Result<()> {
         let folder = Folder::open(path)?;
         let (mut folders, mut has_events) = (Vec::new(), false);
@@ -185,7 +201,7 @@ impl EventFiles {
             } else if name.contains("tfevents") {
                 has_events = true;
                 // The step may have deleted it.
-                let _ = self.open(&entry.path(), place);
+                let _ = self.open(&entry.path(), place, found);
             }
         }
         // In the folder of a user, the logs of earlier runs must not use up the budget.
@@ -198,41 +214,45 @@ impl EventFiles {
                 depth - 1,
                 budget,
                 share,
+                found,
             );
         }
         Ok(())
     }
 
-    /// Skips a file that has not changed since the start of the attempt.
-    fn open(&mut self, path: &Path, place: &Place) -> io::Result<()> {
+    /// Opens a file that has unread bytes, unless it is from before the attempt.
+    fn open(&mut self, path: &Path, place: &Place, found: Found<'_>) -> io::Result<()> {
         let status = path.symlink_metadata()?;
-        let (age, count) = (self.since - status.mtime() as f64, self.files.len());
-        let is_new = age <= 1.0;
-        if self.files.contains_key(&status.ino())
-            || !(is_new || (age < SKEW && count < MAX_FILES / 2))
-        {
+        let id = (status.ino(), status.created().ok());
+        let has_news = match self.files.get(&id) {
+            Some(known) => status.len() > known.offset,
+            None => self.since - (status.mtime() as f64) < SKEW,
+        };
+        if !has_news || self.open.contains_key(&id) {
             return Ok(());
         }
-        self.is_full |= count >= MAX_FILES;
-        if count < MAX_FILES {
-            let file = EventFile {
-                file: open_file(path)?,
-                offset: 0,
-                prefix: place.prefix.clone(),
-                folder: place.path.clone(),
-            };
-            self.files.insert(status.ino(), file);
+        if self.open.len() >= MAX_OPEN {
+            self.read_open(found);
+            self.open.clear();
         }
+        self.open.insert(id, open_file(path)?);
+        self.files.entry(id).or_insert_with(|| EventFile {
+            offset: 0,
+            prefix: place.prefix.clone(),
+            folder: place.path.clone(),
+        });
         Ok(())
     }
 
-    /// Passes on the scalars of the new records. A cut record waits for its rest. Returns whether a record was damaged.
-    pub(crate) fn read(&mut self, mut found: impl FnMut(&str, Point)) -> bool {
-        let mut is_damaged = false;
-        for file in self.files.values_mut() {
-            while let Some(record) = file.next_record() {
+    /// Passes on the scalars of the new records. A cut record waits for its rest.
+    fn read_open(&mut self, found: Found<'_>) {
+        for (id, open) in &self.open {
+            let Some(file) = self.files.get_mut(id) else {
+                continue;
+            };
+            while let Some(record) = file.next_record(open) {
                 let Ok(event) = Event::decode(&record[..]) else {
-                    is_damaged = true;
+                    self.is_damaged = true;
                     continue;
                 };
                 let values = event.summary.filter(|_| event.wall_time >= self.since);
@@ -248,20 +268,19 @@ impl EventFiles {
                 }
             }
         }
-        is_damaged
     }
 }
 
 impl EventFile {
     /// Returns the next complete record. A large one is empty.
-    fn next_record(&mut self) -> Option<Vec<u8>> {
+    fn next_record(&mut self, file: &File) -> Option<Vec<u8>> {
         let mut length = [0; 8];
-        self.file.read_exact_at(&mut length, self.offset).ok()?;
+        file.read_exact_at(&mut length, self.offset).ok()?;
         // No event is empty. This also ends a file that is filled with zeros.
         let length = Some(u64::from_le_bytes(length)).filter(|it| *it > 0)?;
         let start = self.offset + HEADER_BYTES;
         let end = start.checked_add(length)?.checked_add(FOOTER_BYTES)?;
-        self.file.read_exact_at(&mut [0], end - 1).ok()?;
+        file.read_exact_at(&mut [0], end - 1).ok()?;
         let mut record = vec![
             0;
             if length > MAX_RECORD_BYTES {
@@ -270,7 +289,7 @@ impl EventFile {
                 length as usize
             }
         ];
-        self.file.read_exact_at(&mut record, start).ok()?;
+        file.read_exact_at(&mut record, start).ok()?;
         self.offset = end;
         Some(record)
     }
@@ -296,7 +315,7 @@ mod tests {
             fs::write(part.join("runs/events.out.tfevents.1"), "").unwrap();
         }
         let mut files = EventFiles::new(0.0, CurveNames::default());
-        files.search(root.path());
+        files.read(&[root.path().to_owned()], false, &mut |_, _| {});
         assert_eq!(files.files.len(), 2);
     }
 }

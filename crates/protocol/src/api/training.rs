@@ -16,7 +16,7 @@ pub struct RunCurves {
     pub names: Vec<String>,
     /// Their attempts with metrics, in order. The stream `metrics` of each has all values.
     pub tasks: Vec<String>,
-    /// The number of steps and iterations with metrics that `limit` has left out.
+    /// The number of steps and iterations with metrics that are left out: beyond `limit`, or after 20,000 curves.
     pub omitted: usize,
     /// Names the attempts whose values are left out, because their store is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]

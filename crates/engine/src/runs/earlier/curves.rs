@@ -72,9 +72,11 @@ impl Curves {
                 let length = kept.len() as u64;
                 store.logs().append(&target, written, kept.into()).await?;
                 written += length;
+                // This limits the memory.
+                let _ = summary.fit();
             }
         }
-        match summary.encode() {
+        match summary.fit() {
             Ok(bytes) => store.logs().put_summary(&target, bytes.into()).await?,
             Err(error) => tracing::warn!(%run, %error, "cannot copy the summary of metrics"),
         }

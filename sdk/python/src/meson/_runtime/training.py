@@ -19,8 +19,9 @@ if TYPE_CHECKING:
     from tempfile import TemporaryDirectory
     from typing import SupportsFloat, SupportsIndex
 
-# See `MAX_NAME_BYTES` in crates/protocol/src/curves.rs.
+# See `MAX_NAME_BYTES` and `MAX_METRICS` in crates/protocol/src/curves.rs.
 _MAX_NAME_BYTES = 200
+_MAX_METRICS = 10_000
 
 
 class Attempt:
@@ -30,6 +31,7 @@ class Attempt:
         self._folder: TemporaryDirectory[str] | None = None
         # The step, the name and the value.
         self.values: list[tuple[int, str, float]] = []
+        self.names: set[str] = set()
         # The calls of `begin_training` in this attempt.
         self.trainings = 0
 
@@ -53,6 +55,8 @@ class Attempt:
 # The steps that `local()` runs now, the innermost last.
 local_attempts: list[Attempt] = []
 _of_script = Attempt()
+# The metrics that this process has logged for its present task. The executor counts those of all processes.
+_names_by_task: dict[str, set[str]] = {}
 
 
 def _attempt() -> Attempt | None:
@@ -149,13 +153,19 @@ def must_stop() -> bool:
 
 
 def log(values: Mapping[str, SupportsFloat] | None = None, /, *, step: SupportsIndex, **named: SupportsFloat) -> None:
-    """Logs metrics for curves: `meson.log(step=epoch, loss=0.4)`. A dict can have names like "train/loss"."""
+    """Logs metrics for curves: `meson.log(step=epoch, loss=0.4)`. A dict can have names like "train/loss".
+
+    Raises:
+        MesonError: A value is not one number, or the step would have more than 10,000 metrics. Nothing is logged then.
+    """
     try:
         number = step.__index__()
     except (AttributeError, TypeError):
         raise MesonError(f"cannot log at step={step!r}: it must be an integer, like the number of the epoch") from None
     found = [(number, name, _number(name, value)) for name, value in {**(values or {}), **named}.items()]
-    if attempt := _attempt():
+    attempt = _attempt()
+    _add_names(attempt.names if attempt else _names_of_task(), [name for _, name, _ in found])
+    if attempt:
         attempt.log(found)
         return
     file = os.open(os.environ["MESON_METRICS"], os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
@@ -163,6 +173,24 @@ def log(values: Mapping[str, SupportsFloat] | None = None, /, *, step: SupportsI
         os.write(file, "".join([f"{number} {name} {value!r}\n" for _, name, value in found]).encode())
     finally:
         os.close(file)
+
+
+def _names_of_task() -> set[str]:
+    task = os.environ.get("MESON_TASK", "")
+    if task not in _names_by_task:
+        # A warm process runs one task after another.
+        _names_by_task.clear()
+    return _names_by_task.setdefault(task, set())
+
+
+def _add_names(known: set[str], names: list[str]) -> None:
+    new = [name for name in names if name not in known]
+    if len(known) + len(new) > _MAX_METRICS:
+        raise MesonError(
+            f"cannot log the metric {new[-1]!r}: a step can have at most {_MAX_METRICS} metrics; "
+            "write such values to a file"
+        )
+    known.update(new)
 
 
 def _number(name: object, value: SupportsFloat) -> float:
