@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use actix_web::dev::ServerHandle;
 use actix_web::middleware::from_fn;
-use actix_web::rt::net::TcpStream;
 use actix_web::{App, HttpServer, web};
 use meson_sign_on::Providers;
 use rustls::ServerConfig;
 use socket2::SockRef;
 
-use crate::access::{Access, browser};
+use crate::access::{Access, OwnUser, browser};
 use crate::error::ApiError;
 use crate::limits::{MAX_JSON_BYTES, UNREAD_TIMEOUT, check_url};
 use crate::options::ApiOptions;
@@ -54,7 +53,7 @@ impl Api {
         Self::start_with(listener, tls, None, options)
     }
 
-    /// Also serves HTTPS on a `second` listener. No client there counts as the coordinator's own user.
+    /// Also serves HTTPS on a `second` listener. Only on a loopback address, a client can count as the coordinator's own user.
     pub fn start_with(
         listener: TcpListener,
         tls: Option<ServerConfig>,
@@ -98,11 +97,8 @@ impl Api {
                 .wrap(from_fn(requests::count))
                 .wrap(from_fn(headers::protect))
         })
-        .on_connect(|connection, data| {
-            // A connection with TLS has another type, so it has no user.
-            if let Some(Ok(own)) = connection.downcast_ref().map(TcpStream::local_addr) {
-                data.insert::<SocketAddr>(own);
-            }
+        .on_connect(|_, data| {
+            data.insert(OwnUser::default());
         })
         .workers(2)
         .disable_signals()

@@ -1,10 +1,12 @@
 //! Mesos agents of `mesond dev`. They are processes of their own, so that tests can kill and restart them
 //! like agents of a real cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::Context;
 use clap::Args;
+use minimesos::Callers;
 use minimesos::agent::{AgentOptions, parse_attributes, parse_resources};
 
 /// Arguments that `mesond dev` passes.
@@ -29,6 +31,22 @@ pub(crate) struct Options {
     /// Serve all users of this machine.
     #[arg(long)]
     all_users: bool,
+    /// Serve the callers with the token in this file, instead of this user.
+    #[arg(long)]
+    token_file: Option<PathBuf>,
+}
+
+/// Returns the callers that the master and the agents accept.
+pub(crate) fn callers(all_users: bool, token_file: Option<&Path>) -> anyhow::Result<Callers> {
+    Ok(match token_file {
+        Some(file) => {
+            let token = std::fs::read_to_string(file)
+                .with_context(|| format!("cannot read {}", file.display()))?;
+            Callers::WithToken(token.trim().into())
+        }
+        None if all_users => Callers::All,
+        None => Callers::OwnUser,
+    })
 }
 
 /// Runs until the process receives a signal.
@@ -42,7 +60,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     agent.limit_memory = options.limit_memory;
     // A training gets 30 seconds for its last checkpoint.
     agent.timeouts.executor_shutdown_grace = Duration::from_secs(40);
-    agent.only_own_user = !options.all_users;
+    agent.callers = callers(options.all_users, options.token_file.as_deref())?;
     agent.unregisters_last = true;
     minimesos::agent::run(agent).await?;
     Ok(())

@@ -5,8 +5,9 @@
 //! included.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::net::SocketAddr;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use clap::Args;
 use futures::future::join_all;
 use meson_api::{LocalFolders, WebFile};
 use meson_artifacts::StoreConfig;
-use meson_protocol::{gpus, shell};
+use meson_core::units::Timestamp;
+use meson_protocol::{gpus, secret, shell};
 use minimesos::master::{MasterError, MasterHandle, MasterOptions};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -24,13 +26,13 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use crate::config::{
-    AnyPool, CircuitBreaker, Config, ConfigError, Executor, Failover, Http, MasterNames,
-    MemoryMode, Node, Pacing, Packing, Pool, PoolEncoding, Retention, Runs, Snapshots,
+    AnyPool, CircuitBreaker, Config, ConfigError, CredentialFile, Executor, Failover, Http,
+    MasterNames, MemoryMode, Node, Pacing, Packing, Pool, PoolEncoding, Retention, Runs, Snapshots,
     StoreSections, Tls, Traces, Verification, worker_life_s,
 };
 use crate::coordinator::Coordinator;
 use crate::watchdog::Watchdog;
-use crate::{login_node, system};
+use crate::{agent, login_node, system};
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
@@ -59,6 +61,16 @@ pub(crate) struct Options {
     /// coordinator then also listens in the network, on a second port with TLS and tokens.
     #[arg(long, value_name = "PARTITION", conflicts_with_all = ["agents", "resources", "enforce_memory", "all_users"])]
     slurm: Option<String>,
+    /// The kernel does not report the users of connections.
+    #[arg(skip)]
+    needs_tokens: bool,
+}
+
+impl Options {
+    /// Returns the file with the token of the embedded Mesos cluster, if it needs one.
+    fn mesos_token(&self, data: &Path) -> Option<PathBuf> {
+        self.needs_tokens.then(|| data.join("mesos/token"))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -76,6 +88,10 @@ const EXECUTOR_MIB: u64 = 64;
 const SHELLS: &str = "shells";
 const STORE: &str = "store";
 const CACHES: &str = "cache";
+/// The file with the user's token, if requests need one. `mesonctl` and the package for Python read it.
+const TOKEN: &str = "token";
+/// Each start writes a new token. It must not expire while the coordinator runs.
+const TOKEN_LIFETIME_MS: u64 = 3_650 * 86_400_000;
 /// The variables that executors or their libraries read. An agent passes on none of its own.
 const FOR_EXECUTORS: [&str; 15] = [
     gpus::VISIBLE,
@@ -102,16 +118,7 @@ const AGENT_RESTART_DELAY: Duration = Duration::from_millis(200);
 /// Runs until the process receives SIGINT or SIGTERM.
 pub(crate) async fn run(mut options: Options, interface: &'static [WebFile]) -> anyhow::Result<()> {
     check_address(&options.http)?;
-    if !options.all_users
-        && let Err(error) = meson_http::peer::check()
-    {
-        anyhow::ensure!(
-            options.slurm.is_none(),
-            "cannot identify the users of connections: {error}; use `mesond start` with tokens"
-        );
-        tracing::warn!(%error, "cannot identify the users of connections; all users of this machine can run commands as you");
-        options.all_users = true;
-    }
+    options.needs_tokens = !options.all_users && meson_http::peer::check().is_err();
     let (stop, stopped) = watch::channel(false);
     let (config, master, agents) = if let Some(partition) = &options.slurm {
         // Runs of this machine must not continue on Slurm, nor the reverse.
@@ -122,7 +129,7 @@ pub(crate) async fn run(mut options: Options, interface: &'static [WebFile]) -> 
         (config, None, Vec::new())
     } else {
         let data = prepare(&options.data)?;
-        let master = start_master(&data, options.all_users).await?;
+        let master = start_master(&data, &options).await?;
         let agent = |number| {
             let command = agent_command(&options, &data, &master, number);
             actix_rt::spawn(supervise_agent(command, number, stopped.clone()))
@@ -131,10 +138,20 @@ pub(crate) async fn run(mut options: Options, interface: &'static [WebFile]) -> 
         let pool = AnyPool::Mesos(pool(&options, &data, &master)?);
         (config(&options, &data, pool), Some(master), agents)
     };
+    let token = options.data.join(TOKEN);
+    if options.needs_tokens {
+        write_token(&config, &token)?;
+    }
     let coordinator = Coordinator::start(config, interface).await?;
     let signal = system::stop_signal()?;
     println!("ready {}", coordinator.url());
     println!("open this address in a browser to see your workflows and runs");
+    if options.needs_tokens {
+        println!(
+            "sign in with the token in {}, and set MESON_TOKEN to it",
+            token.display()
+        );
+    }
 
     let failed = tokio::select! {
         reason = coordinator.failed() => Some(reason),
@@ -189,15 +206,33 @@ fn prepare(data: &Path) -> anyhow::Result<PathBuf> {
         .with_context(|| format!("cannot use the data folder {}", data.display()))
 }
 
+/// Writes an admin token that only this user can read.
+fn write_token(config: &Config, file: &Path) -> anyhow::Result<()> {
+    let secret = secret::read_or_create(&config.secret_file()?, rand::random())?;
+    let expires_at = Timestamp(system::now().0 + TOKEN_LIFETIME_MS);
+    let token = secret.offline_token(expires_at, rand::random());
+    // An existing file would keep its owner and its permissions.
+    let _ = std::fs::remove_file(file);
+    let mut new = std::fs::File::options();
+    let created = new.write(true).create_new(true).mode(0o600).open(file);
+    created
+        .and_then(|mut it| it.write_all(token.text().as_bytes()))
+        .with_context(|| format!("cannot write {}", file.display()))
+}
+
 /// Starts the master on the port of its last start, so that executors of that time can reconnect.
-async fn start_master(data: &Path, all_users: bool) -> anyhow::Result<MasterHandle> {
+async fn start_master(data: &Path, dev: &Options) -> anyhow::Result<MasterHandle> {
+    let token = dev.mesos_token(data);
+    if let Some(file) = &token {
+        secret::read_or_create(file, rand::random())?;
+    }
     let file = data.join("mesos/master/port");
     let mut options = MasterOptions::new(system::wall_clock());
     options.work_dir = Some(data.join("mesos/master"));
     // Agents run on the same machine, so one that does not answer for 3 s has failed.
     options.agent_ping_timeout = Duration::from_secs(1);
     options.max_agent_ping_timeouts = 3;
-    options.only_own_user = !all_users;
+    options.callers = agent::callers(dev.all_users, token.as_deref())?;
     options.port = std::fs::read_to_string(&file)
         .ok()
         .and_then(|text| text.trim().parse().ok())
@@ -232,6 +267,9 @@ fn agent_command(options: &Options, data: &Path, master: &MasterHandle, number: 
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .process_group(0);
+    if let Some(file) = options.mesos_token(data) {
+        command.arg("--token-file").arg(file);
+    }
     if options.enforce_memory == Some(MemoryLimit::Agents) {
         command.arg("--limit-memory");
     }
@@ -348,7 +386,7 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
             advertise: Vec::new(),
             follows_members: false,
             tokens: None,
-            insecure: false,
+            insecure: options.all_users,
             tls: Tls::Off,
             streams: 1_000,
             run_page: None,
@@ -376,7 +414,6 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
             .is_none()
             .then(|| (processors(), memory_mib())),
         for_jobs: None,
-        only_own_user: !options.all_users,
         shells: Some(data.join(SHELLS).display().to_string()),
         local: Some(LocalFolders {
             all: data.to_owned(),
@@ -395,7 +432,10 @@ fn pool(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Result
         region: String::new(),
         masters: MasterNames(vec![master.url()]),
         encoding: PoolEncoding::default(),
-        credential: None,
+        credential: options.mesos_token(data).map(|secret_file| CredentialFile {
+            principal: "meson".to_owned(),
+            secret_file,
+        }),
         tls: None,
         role: "*".to_owned(),
         // Steps get the same rights as the user who started this program.

@@ -8,18 +8,19 @@ use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::{StatusCode, header};
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpResponse};
-use meson_http::peer::is_own_user;
 use meson_protocol::origin::{ForeignRequest, check};
+
+use crate::Callers;
 
 /// Passes a request on unless it may come from another origin. `local` is whether the server
 /// listens on a loopback address.
 pub(crate) async fn guard(
     local: bool,
-    only_own_user: bool,
+    callers: Callers,
     request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse, Error> {
-    if only_own_user && !is_own_user(request.peer_addr(), request.app_config().local_addr()) {
+    if !callers.admit(request.request()) {
         let response = HttpResponse::Forbidden().body("this server belongs to another user");
         return Ok(request.into_response(response));
     }

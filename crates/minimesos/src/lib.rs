@@ -15,9 +15,11 @@
 
 pub mod agent;
 mod browser;
+mod callers;
 pub mod clock;
 pub mod link;
 pub mod master;
 mod role;
 
+pub use callers::Callers;
 pub use role::Role;

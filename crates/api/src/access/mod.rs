@@ -21,6 +21,7 @@ mod place;
 pub(crate) mod privacy;
 pub(crate) mod session;
 
+use std::cell::Cell;
 use std::future::{Ready, ready};
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -38,7 +39,7 @@ use meson_core::owner::Owner;
 use meson_engine::machine::TokenRecord;
 use meson_engine::{AttemptAccess, Engine, Jobs, Submitter, TokenError};
 use meson_http::peer;
-use meson_protocol::api::COORDINATORS_HEADER;
+use meson_protocol::api::{COORDINATORS_HEADER, FORWARDED_HEADER};
 use meson_protocol::api::{Identity, Role};
 use meson_protocol::token::{ClusterSecret, NamedToken};
 use tokio::sync::Semaphore;
@@ -138,13 +139,8 @@ impl Access {
         request: &HttpRequest,
     ) -> Result<Caller, Refusal> {
         let is_open = !options.access.tokens && permission != Permission::Task;
-        let is_own_user = || {
-            request
-                .conn_data()
-                .is_some_and(|own| peer::is_own_user(request.peer_addr(), *own))
-        };
         if permission == Permission::Public
-            || is_open && (!options.access.only_own_user || is_own_user())
+            || is_open && (!options.access.only_own_user || is_own_user(request))
         {
             return Ok(Caller::Anyone);
         }
@@ -274,6 +270,25 @@ pub(crate) async fn authorize(
     outcome
 }
 
+/// Whether the kernel has confirmed that a connection is from the coordinator's user.
+#[derive(Default)]
+pub(crate) struct OwnUser(Cell<bool>);
+
+/// Returns whether the coordinator's user or root has sent a request.
+fn is_own_user(request: &HttpRequest) -> bool {
+    // Another coordinator has the same user, but passes on the requests of all users with a token.
+    if request.headers().contains_key(FORWARDED_HEADER) && credential(request).is_some() {
+        return false;
+    }
+    let server = request.app_config().local_addr();
+    request.conn_data().is_some_and(|OwnUser(is_known)| {
+        if !is_known.get() && server.ip().is_loopback() {
+            is_known.set(peer::is_own_user(request.peer_addr(), server));
+        }
+        is_known.get()
+    })
+}
+
 /// Returns the token of a request: from its header, or from the cookie of the web interface.
 fn credential(request: &HttpRequest) -> Option<&str> {
     bearer(request).or_else(|| cookie::read(request))
@@ -313,8 +328,9 @@ fn other_user() -> Refusal {
     Refusal::new(
         StatusCode::FORBIDDEN,
         "other_user",
-        "cannot use this coordinator: it serves only the user that has started it",
-        "start your own with `mesonctl local start`, or start this one with `mesond dev --all-users`",
+        "cannot use this coordinator: without a token, it serves only the user that has started it",
+        "set MESON_TOKEN, or start your own with `mesonctl local start`; `mesond dev --all-users`, or \
+         `insecure = true` in [http], opens it to all users",
     )
 }
 

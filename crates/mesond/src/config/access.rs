@@ -10,12 +10,19 @@ use super::{Config, ConfigError, Http, Tls};
 impl Config {
     pub(crate) fn access(&self) -> Result<AccessOptions, ConfigError> {
         let providers = self.providers();
+        let mut access = self.http.access();
+        if !access.tokens
+            && access.only_own_user
+            && let Err(error) = meson_http::peer::check()
+        {
+            tracing::warn!(%error, "cannot identify the users of connections; all requests need a token");
+            access.tokens = true;
+        }
         Ok(AccessOptions {
             providers: providers
                 .map_err(|(key, problem)| ConfigError::Argument(format!("{key}: {problem}")))?,
             audit: Some(self.node.data.join("audit.log")),
-            only_own_user: self.only_own_user,
-            ..self.http.access()
+            ..access
         })
     }
 
@@ -36,7 +43,7 @@ impl Http {
             tokens: self.tokens.unwrap_or(self.is_public()),
             names: self.names(),
             audit: None,
-            only_own_user: false,
+            only_own_user: !self.insecure,
             providers: Vec::new(),
         }
     }

@@ -31,10 +31,11 @@ pub(crate) struct Http {
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "bool", extend("type" = ["boolean", "table"])))]
     pub(crate) tls: Tls,
-    /// Whether requests need an access token. Default: `false` on a loopback address, otherwise `true`.
+    /// Whether all requests need an access token. Default: `true`, but on a loopback address, the coordinator's user and root
+    /// [need none](../operations/security.md#a-machine-with-several-users).
     pub(crate) tokens: Option<bool>,
-    /// Allow an address that other machines can reach without tokens or without TLS. Then everyone who can
-    /// reach the address can run commands on the agents.
+    /// Allow an address that other machines can reach without tokens or without TLS. On a loopback address, serve all
+    /// users of the machine. If no tokens are needed, everyone who can reach the address can then run commands on the agents.
     #[serde(default)]
     pub(crate) insecure: bool,
     /// Maximum number of event streams at this coordinator. Each has a connection of its own.

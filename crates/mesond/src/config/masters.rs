@@ -71,9 +71,9 @@ impl From<PoolEncoding> for Encoding {
 #[serde(deny_unknown_fields)]
 pub(crate) struct CredentialFile {
     /// Name under which the masters know this cluster.
-    principal: String,
+    pub(crate) principal: String,
     /// File that contains only the secret. The coordinator reads it when it starts.
-    secret_file: PathBuf,
+    pub(crate) secret_file: PathBuf,
 }
 
 /// TLS settings for masters with `https://` URLs. With a `zk://` URL, this key turns HTTPS on.

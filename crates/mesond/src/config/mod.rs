@@ -138,9 +138,6 @@ pub(crate) struct Config {
     // The processors and the MiB of memory that the agents of `mesond dev` share.
     #[serde(skip)]
     pub(crate) machine: Option<(usize, u64)>,
-    // Whether `mesond dev` refuses other users of its machine.
-    #[serde(skip)]
-    pub(crate) only_own_user: bool,
     // The address of `mesond dev --slurm` for its jobs. `http.tls` then applies only there.
     #[serde(skip)]
     pub(crate) for_jobs: Option<std::net::SocketAddr>,

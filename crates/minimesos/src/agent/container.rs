@@ -34,6 +34,8 @@ pub(crate) struct Launcher {
     pub(crate) endpoint: String,
     /// The address for `LIBPROCESS_IP`.
     pub(crate) ip: String,
+    /// What executors must send to the agent.
+    pub(crate) token: Option<meson_mesos::secret::Secret>,
     /// Whether executors run as the user of their framework.
     pub(crate) switch_user: bool,
     pub(crate) timeouts: Timeouts,
@@ -345,6 +347,12 @@ impl Launcher {
         set("MESOS_SLAVE_ID", agent_id.to_owned());
         set("MESOS_SLAVE_PID", format!("slave(1)@{}", self.endpoint));
         set("MESOS_AGENT_ENDPOINT", self.endpoint.clone());
+        if let Some(token) = &self.token {
+            set(
+                "MESOS_EXECUTOR_AUTHENTICATION_TOKEN",
+                token.expose().to_owned(),
+            );
+        }
         set("MESOS_DIRECTORY", directory.clone());
         set("MESOS_SANDBOX", directory);
         set("MESOS_HTTP_COMMAND_EXECUTOR", "0".to_owned());

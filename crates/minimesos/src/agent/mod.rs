@@ -107,6 +107,7 @@ struct Running {
 async fn start(mut options: AgentOptions) -> Result<Running, AgentError> {
     let masters: Masters = options.master_url.parse()?;
     let http = http_client(CONNECT_TIMEOUT, options.tls.as_ref())?;
+    let token = options.callers.token().cloned();
     let finder = MasterFinder::new(masters, options.tls.is_some(), 0);
     let work_dir = |source| AgentError::WorkDir {
         path: options.work_dir.clone(),
@@ -144,6 +145,7 @@ async fn start(mut options: AgentOptions) -> Result<Running, AgentError> {
     let launcher = Launcher {
         endpoint: SocketAddr::new(reachable_ip(options.ip), addr.port()).to_string(),
         ip,
+        token: token.clone(),
         switch_user: options
             .switch_user
             .unwrap_or_else(|| nix::unistd::geteuid().is_root()),
@@ -166,13 +168,13 @@ async fn start(mut options: AgentOptions) -> Result<Running, AgentError> {
 
     let api = Api::new(calls, inputs);
     let local = addr.ip().is_loopback();
-    let only_own_user = options.only_own_user;
+    let callers = options.callers.clone();
     let server = HttpServer::new(move || {
-        let api = api.clone();
+        let (api, callers) = (api.clone(), callers.clone());
         App::new()
             .configure(|config| api.configure(config))
             .wrap(from_fn(move |request, next| {
-                guard(local, only_own_user, request, next)
+                guard(local, callers.clone(), request, next)
             }))
     })
     .workers(1)
@@ -190,7 +192,11 @@ async fn start(mut options: AgentOptions) -> Result<Running, AgentError> {
     let serving = server.handle();
     tokio::spawn(server);
 
-    let session = tokio::spawn(session::run(http, finder, master));
+    let session = tokio::spawn(session::run(
+        session::Client { http, token },
+        finder,
+        master,
+    ));
     let runner = Runner {
         state,
         clock,

@@ -8,6 +8,7 @@ use meson_mesos::client::Tls;
 use meson_mesos::types::{Attribute, DomainInfo, Resource};
 
 use super::state::Timeouts;
+use crate::Callers;
 
 /// One week, the default of Mesos (`--gc_delay`).
 const GC_DELAY: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -41,8 +42,8 @@ pub struct AgentOptions {
     /// Kill containers that use more memory than their executor and tasks requested. The memory is
     /// measured ten times a second.
     pub limit_memory: bool,
-    /// Refuse the requests of other users and other machines.
-    pub only_own_user: bool,
+    /// With a token, the agent also sends it to its master, and gives it to its executors.
+    pub callers: Callers,
     /// A leaving agent unregisters after the end of its executors, so its tasks count as running until then. Mesos
     /// unregisters first.
     pub unregisters_last: bool,
@@ -66,7 +67,7 @@ impl AgentOptions {
             domain: None,
             switch_user: None,
             limit_memory: false,
-            only_own_user: false,
+            callers: Callers::All,
             unregisters_last: false,
             gc_delay: GC_DELAY,
             timeouts: Timeouts::default(),

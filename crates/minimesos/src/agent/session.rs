@@ -7,6 +7,7 @@ use futures::StreamExt;
 use meson_backoff::Backoff;
 use meson_mesos::client::{MasterFinder, leader_changed};
 use meson_mesos::recordio::Decoder;
+use meson_mesos::secret::Secret;
 use meson_mesos::types::AgentId;
 use meson_mesos::zookeeper::Detection;
 use reqwest::{StatusCode, Url, header};
@@ -26,6 +27,22 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_REDIRECTS: usize = 5;
 /// The connection is closed if this many calls wait.
 const MAX_CALLS: usize = 16_384;
+
+/// Sends requests to the master.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub(crate) http: reqwest::Client,
+    pub(crate) token: Option<Secret>,
+}
+
+impl Client {
+    fn post(&self, url: impl reqwest::IntoUrl) -> reqwest::RequestBuilder {
+        match &self.token {
+            Some(token) => self.http.post(url).bearer_auth(token.expose()),
+            None => self.http.post(url),
+        }
+    }
+}
 
 /// Events of the connection.
 #[derive(Debug)]
@@ -74,11 +91,7 @@ enum SessionError {
 }
 
 /// Keeps the agent connected until it ends or is rejected.
-pub(crate) async fn run(
-    http: reqwest::Client,
-    finder: MasterFinder,
-    events: mpsc::Sender<FromMaster>,
-) {
+pub(crate) async fn run(http: Client, finder: MasterFinder, events: mpsc::Sender<FromMaster>) {
     let masters = finder.masters().describe();
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
@@ -108,7 +121,7 @@ pub(crate) async fn run(
 
 /// Runs one connection until it ends.
 async fn connect(
-    http: &reqwest::Client,
+    http: &Client,
     finder: &MasterFinder,
     events: &mpsc::Sender<FromMaster>,
     registered: &mut bool,
@@ -214,7 +227,7 @@ async fn connect(
 
 /// Opens a stream with the first master that accepts the agent, or the one that it redirects to.
 async fn open_stream(
-    http: &reqwest::Client,
+    http: &Client,
     masters: Vec<Url>,
     hello: &Hello,
 ) -> Result<(Url, reqwest::Response), SessionError> {
@@ -256,7 +269,7 @@ fn at(master: &Url, path: &str) -> Url {
 /// Sends the agent's calls one after the other, until one fails. If the runner has dropped the
 /// sender, the remaining calls are dropped.
 async fn make_calls(
-    http: reqwest::Client,
+    http: Client,
     url: String,
     agent_id: AgentId,
     stream_id: String,
@@ -345,7 +358,7 @@ mod tests {
         let finder = MasterFinder::new(master.parse().unwrap(), false, 1);
         let (sender, mut events) = mpsc::channel(8);
         let http = meson_mesos::client::http_client(CALL_TIMEOUT, None).unwrap();
-        let session = tokio::spawn(run(http, finder, sender));
+        let session = tokio::spawn(run(Client { http, token: None }, finder, sender));
         let agents = registered(&mut events).await;
         while agents.try_send(FromAgent::Pong { sequence: 1 }).is_ok() {}
         drop(agents);

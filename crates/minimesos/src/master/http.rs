@@ -23,6 +23,7 @@ use super::decode;
 use super::driver::{SharedDriver, StreamFormat};
 use super::input::{Input, Reply, StreamId};
 use super::operator::{self, OperatorCall};
+use crate::Callers;
 use crate::browser::guard;
 use crate::link::{AgentCall, CALL_PATH, Hello, STREAM_HEADER, STREAM_PATH};
 
@@ -35,13 +36,14 @@ pub(super) fn serve(
     listener: TcpListener,
     shared: SharedDriver,
     tls: Option<ServerConfig>,
-    only_own_user: bool,
+    callers: Callers,
 ) -> io::Result<Server> {
     let local = listener.local_addr()?.ip().is_loopback();
     let server = HttpServer::new(move || {
+        let callers = callers.clone();
         App::new()
             .wrap(from_fn(move |request, next| {
-                guard(local, only_own_user, request, next)
+                guard(local, callers.clone(), request, next)
             }))
             .app_data(web::Data::new(shared.clone()))
             .app_data(web::PayloadConfig::new(MAX_CALL_BYTES))

@@ -17,6 +17,7 @@ use super::http;
 use super::registry::{RegistryError, RegistryFile};
 use super::state::{Config, Master};
 use super::tls::{ServerTls, TlsError};
+use crate::Callers;
 use crate::clock::Clock;
 
 /// The version of Mesos that this master imitates.
@@ -43,8 +44,7 @@ pub struct MasterOptions {
     pub agent_ping_timeout: Duration,
     /// An agent becomes unreachable after this many pings without a response.
     pub max_agent_ping_timeouts: u32,
-    /// Refuse the requests of other users and other machines.
-    pub only_own_user: bool,
+    pub callers: Callers,
     /// How long agents can take to register again after a restart of the master.
     pub agent_reregister_timeout: Duration,
     /// Offers are rescinded after this time. `None` is never.
@@ -72,7 +72,7 @@ impl MasterOptions {
             allocation_interval: defaults.allocation_interval,
             agent_ping_timeout: defaults.agent_ping_timeout,
             max_agent_ping_timeouts: defaults.max_agent_ping_timeouts,
-            only_own_user: false,
+            callers: Callers::All,
             agent_reregister_timeout: defaults.agent_reregister_timeout,
             offer_timeout: defaults.offer_timeout,
             election: Election::default(),
@@ -175,7 +175,7 @@ pub async fn start(options: MasterOptions) -> Result<MasterHandle, MasterError> 
         credentials: options.credentials,
     };
     let shared = SharedDriver::new(driver, checks);
-    let server = http::serve(listener, shared.clone(), tls, options.only_own_user).map_err(bind)?;
+    let server = http::serve(listener, shared.clone(), tls, options.callers).map_err(bind)?;
     let handle = server.handle();
     let running = actix_rt::spawn(server);
     let timer = actix_rt::spawn(run_timer(shared.clone()));

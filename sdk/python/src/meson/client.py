@@ -66,6 +66,9 @@ class Client:
         self._is_default: bool = self._is_default and not own
         # If the user has named no cluster, any user of this machine could listen at the URL.
         self._checks_listener = not (own or self._members or os.environ.get("MESON_URL"))
+        self._has_own_token = bool(self._headers)
+        if self._checks_listener or (own and self._urls == [_local_url()]):
+            self._use_local_token()
         # Before the first answer, the URLs may be wrong, so no call waits.
         self._has_answered = False
         # When a coordinator last failed, after the first answer.
@@ -80,6 +83,11 @@ class Client:
         self._headers = {"Authorization": f"Bearer {token.strip()}"} if token else {}
         self._opener = build_opener(RemoteProxyHandler(), HTTPSHandler(context=_trust(ca)))
 
+    def _use_local_token(self) -> None:
+        """Reads the token that `mesonctl local` writes if the kernel does not report the users of connections."""
+        if not self._has_own_token and (token := _local_file("token")):
+            self._headers = {"Authorization": f"Bearer {token}"}
+
     def start_if_needed(self) -> None:
         """Starts a coordinator on this machine if no cluster is configured, like `mesonctl run`."""
         import subprocess
@@ -88,12 +96,13 @@ class Client:
         if (
             mesonctl
             and self._is_default
-            and not self._headers
+            and not self._has_own_token
             and (self._checks_listener or listener.is_free(self._urls[0]))
         ):
             # It prints its own errors. The next request fails then.
             subprocess.run([mesonctl, "local", "start"], stdout=subprocess.DEVNULL, check=False)
             self._urls = [_local_url()]
+            self._use_local_token()
 
     def get(self, path: str, query: Mapping[str, object] | None = None) -> Any:
         return self._json(self.open("GET", path, query))
@@ -388,12 +397,16 @@ def _target() -> tuple[str | None, list[str], str | None, str | None]:
 
 def _local_url() -> str:
     """Returns the URL of `mesonctl local`, which has another port if the usual one belongs to another user."""
+    return _local_file("url") or _LOCAL
+
+
+def _local_file(name: str) -> str | None:
     data = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
     try:
-        with open(os.path.join(data, "meson", "local", "url"), encoding="utf-8") as file:
+        with open(os.path.join(data, "meson", "local", name), encoding="utf-8") as file:
             return file.read()
     except OSError:
-        return _LOCAL
+        return None
 
 
 def _config_file(name: str) -> str:

@@ -20,6 +20,8 @@ use crate::failure::Failure;
 
 /// The file with the URL of the coordinator, if another user has the usual port. The package for Python reads it too.
 const URL_FILE: &str = "url";
+/// The file in which the coordinator writes a token, if it cannot identify its user otherwise.
+const TOKEN_FILE: &str = "token";
 /// The file with the Slurm partition. After a crash, the next run must not start its steps on the login node.
 const PARTITION_FILE: &str = "partition";
 /// Trainings get this time for their last checkpoint, before the coordinator stops.
@@ -69,7 +71,8 @@ pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), 
 pub(crate) async fn start_if_needed(target: &Target, timeout: Duration) -> Result<(), Failure> {
     let local = Local::new(|name| std::env::var(name).ok());
     let is_free = || matches!(Listener::at(&local.url()), Listener::Absent(_));
-    if target.urls == [local.url()] && target.token.is_none() && (target.is_default || is_free()) {
+    let has_other_token = target.token.is_some() && target.token != local.token();
+    if target.urls == [local.url()] && !has_other_token && (target.is_default || is_free()) {
         local.start(None, timeout).await?;
     }
     Ok(())
@@ -78,6 +81,11 @@ pub(crate) async fn start_if_needed(target: &Target, timeout: Duration) -> Resul
 /// Returns the URL of the user's coordinator on this machine. `get` reads a variable.
 pub(crate) fn url(get: impl Fn(&str) -> Option<String>) -> String {
     Local::new(get).url()
+}
+
+/// Returns the token for that coordinator, if it has needed one.
+pub(crate) fn token(get: impl Fn(&str) -> Option<String>) -> Option<String> {
+    Local::new(get).token()
 }
 
 #[derive(PartialEq)]
@@ -102,6 +110,10 @@ impl Local {
 
     fn url(&self) -> String {
         std::fs::read_to_string(self.folder.join(URL_FILE)).unwrap_or_else(|_| LOCAL.to_owned())
+    }
+
+    fn token(&self) -> Option<String> {
+        std::fs::read_to_string(self.folder.join(TOKEN_FILE)).ok()
     }
 
     fn partition(&self) -> Option<String> {

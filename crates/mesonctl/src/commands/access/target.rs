@@ -82,6 +82,7 @@ pub(crate) fn find_named(
             None => {
                 let mut target = from_environment(vec![local::url(get)], &get)?;
                 target.is_default = true;
+                target.token = target.token.or_else(|| local::token(get));
                 (None, target)
             }
         },
