@@ -174,6 +174,26 @@ def test_exception_does_not_show_a_secret(tmp_path, project):
     assert load(tmp_path, text).submit().result == "the message contains a secret"
 
 
+def test_exception_loses_only_the_parts_of_a_secret(tmp_path, project):
+    text = """
+        @step(env={"URL": meson.secret("dynamic-address")}, retries=0)
+        def leak():
+            password = os.environ["URL"].split(":")[2].partition("@")[0]
+            raise ConnectionError(111, f"refused {password}")
+
+        @workflow(dynamic=True)
+        def flow():
+            try:
+                leak()
+            except ConnectionError as error:
+                return [error.errno, str(error), repr([error.args, error.strerror])]
+    """
+    meson.client.Client().put("/v1/secrets/dynamic-address", {"value": "mysql://ml:Walnüt83@db/shop"})
+    code, message, rest = load(tmp_path, text).submit().result
+    assert (code, message) == (111, "[Errno 111] refused ***")
+    assert "Waln" not in rest
+
+
 def test_retry_renews_only_the_lease_of_a_caught_failure(tmp_path):
     text = """
         @step(retries=0)

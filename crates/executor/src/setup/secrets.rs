@@ -7,7 +7,7 @@ use meson_protocol::api::ErrorBody;
 use meson_protocol::task::TaskSecrets;
 use meson_protocol::token::Secret;
 use reqwest::StatusCode;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::attempt::masking::Masker;
 use crate::client::coordinators::{Coordinators, LONGEST_PAUSE, REQUEST_TIMEOUT};
@@ -83,21 +83,54 @@ impl Secrets {
         self.masker.clone()
     }
 
-    /// Returns whether a text contains a secret.
+    /// Returns whether a text contains a whole secret.
     pub fn are_in(&self, text: &str) -> bool {
-        !self.variables.is_empty() && self.masker.mask(text) != text
+        self.masker.has_value(text)
     }
 
-    /// Returns whether a text in a JSON value contains a secret.
+    /// Returns whether a text in a JSON value contains a whole secret.
     pub fn are_in_value(&self, value: &Value) -> bool {
-        match value {
-            Value::String(text) => self.are_in(text),
-            Value::Array(items) => items.iter().any(|item| self.are_in_value(item)),
-            Value::Object(fields) => fields
-                .iter()
-                .any(|(name, field)| self.are_in(name) || self.are_in_value(field)),
-            Value::Null | Value::Bool(_) | Value::Number(_) => false,
+        any_text(value, &|it| self.are_in(it))
+    }
+
+    /// Removes the parts of secrets from an exception that `sdk/python/src/meson/_runtime/exceptions.py` has written.
+    ///
+    /// Such a part may be only the name of a host, so the class and the other attributes stay for the caller.
+    pub fn hide_in_exception(&self, exception: &mut Map<String, Value>) {
+        let is_in_pickle = |latin: &str| {
+            let bytes = Vec::from_iter(latin.chars().map(|it| it as u8));
+            let texts = [latin.into(), String::from_utf8_lossy(&bytes)];
+            texts.iter().any(|it| self.masker.mask(it) != *it)
+        };
+        let has_part = |value: &Value| any_text(value, &is_in_pickle);
+        if exception.get("pickle").is_some_and(has_part) {
+            exception.remove("pickle");
         }
+        if let Some(Value::String(text)) = exception.get_mut("text") {
+            *text = self.masker.mask(text);
+        }
+        let mut lacks_argument = false;
+        if let Some(Value::Object(attributes)) = exception.get_mut("parts") {
+            attributes.retain(|name, value| {
+                lacks_argument |= name.parse::<u8>().is_ok() && has_part(value);
+                !has_part(value)
+            });
+        }
+        if lacks_argument {
+            // The text is then the only argument.
+            exception.remove("arguments");
+        }
+    }
+}
+
+fn any_text(value: &Value, is_wanted: &impl Fn(&str) -> bool) -> bool {
+    match value {
+        Value::String(text) => is_wanted(text),
+        Value::Array(items) => items.iter().any(|item| any_text(item, is_wanted)),
+        Value::Object(fields) => fields
+            .iter()
+            .any(|(name, field)| is_wanted(name) || any_text(field, is_wanted)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
     }
 }
 

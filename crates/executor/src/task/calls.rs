@@ -218,10 +218,10 @@ pub(super) async fn report_exception(
 ) -> Result<(), TaskFailure> {
     let text = take_text(attempt.layout, EXCEPTION, limits::EXCEPTION_BYTES).unwrap_or_default();
     // Each line has fewer details than the one before.
-    let is_public =
-        |line: &&str| serde_json::from_str(line).is_ok_and(|it| !secrets.are_in_value(&it));
-    if let Some(line) = text.lines().find(is_public) {
-        let request = Some(Request::Raise(line.to_owned()));
+    let mut lines = text.lines().flat_map(serde_json::from_str::<Value>);
+    if let Some(Value::Object(mut exception)) = lines.find(|it| !secrets.are_in_value(it)) {
+        secrets.hide_in_exception(&mut exception);
+        let request = Some(Request::Raise(Value::Object(exception).to_string()));
         exchange(
             attempt,
             &json!(Exchange {

@@ -116,7 +116,7 @@ pub(super) async fn reads(
         reads.parameters.insert(Reads::ALL.to_owned());
     }
     hide_names(attempt, &mut reads);
-    if spec.uses_secrets && reads.names().any(|it| secrets.mask(it) != it) {
+    if spec.uses_secrets && reads.names().any(|it| secrets.has_value(it)) {
         return Some(reads.without_names());
     }
     Some(reads.within_limit())

@@ -103,7 +103,7 @@ impl Values {
             }
             return;
         }
-        let clean = shortened(self.masker.mask(name).replace(char::is_control, " "));
+        let clean = shortened(self.masker.mask_values(name).replace(char::is_control, " "));
         if self.summary.0.len() >= MAX_METRICS && !self.summary.0.contains_key(&clean) {
             self.fail(|| format!("cannot log the metric {clean:?}: a step can have at most {MAX_METRICS} metrics; write such values to a file"));
         } else {

@@ -96,7 +96,7 @@ impl Report {
 
     /// Sends a file. Returns false if the executor should try again later.
     async fn send(&self, name: &str, bytes: Vec<u8>) -> bool {
-        let body = bytes::Bytes::from(self.masker.mask_bytes(&bytes));
+        let body = bytes::Bytes::from(self.masker.mask_file(&bytes));
         let path = format!("/v1/tasks/{}/report/{name}", self.coordinators.task());
         let response = self.coordinators.request(REQUEST_TIMEOUT, |client, url| {
             client.put(format!("{url}{path}")).body(body.clone())

@@ -101,6 +101,18 @@ async fn an_output_with_a_secret_fails_the_step() {
 }
 
 #[tokio::test]
+async fn a_part_of_a_secret_is_hidden_but_fails_no_output() {
+    let agent = Agent::start().await;
+    let command = "part=${PASSWORD%t}; echo $part; echo hunter2%2Dis%2dsecret; echo part=$part >> $MESON_OUTPUT";
+    let (coordinator, mut payload) = attempt("r-1.a.1", command).await;
+    payload.spec.outputs = vec!["part".to_owned()];
+    let task = agent.launch(&payload);
+    let result = crate::agent::result(&agent.end(&task).await);
+    assert_eq!(result.outputs["part"], "hunter2-is-secre");
+    coordinator.log_is(&task, "stdout", "***\n***\n").await;
+}
+
+#[tokio::test]
 async fn a_missing_secret_fails_the_step_without_retries() {
     let agent = Agent::start().await;
     let (coordinator, payload) = attempt("r-1.a.1", "echo it runs").await;
