@@ -94,7 +94,21 @@ def test_project_without_rules_needs_no_git(monkeypatch):
     assert sent() == ["a.key", "d/a", "link/a", "run.sh"]
 
 
-def test_warning_names_the_ignored_data_of_a_package():
-    shell("mkdir kit; touch kit/__init__.py kit/b.key kit/table.csv; echo import kit >main.py")
-    with pytest.warns(UserWarning, match=r"git ignores: b\.key;"):
-        Project(Bundle(os.getcwd()), is_live=False).add_file("main.py")
+@pytest.mark.parametrize("name", [".", "./", "../work", "../link", "{}"])
+def test_rules_hold_for_each_name_of_the_root(name):
+    shell("ln -s work ../link")
+    bundle, name = Bundle(os.getcwd()), name.format(os.getcwd())
+    assert worktree.is_root(bundle, name)
+    assert worktree.add_root(bundle, name) == ["run.sh"]
+
+
+@pytest.mark.parametrize(("rule", "more"), [("", []), ("kit", ["kit/b.key"]), ("kit/*", ["kit/b.key"])])
+def test_package_lacks_ignored_data_unless_it_is_generated(rule, more):
+    shell(f"mkdir kit; touch kit/__init__.py kit/b.key kit/id_rsa kit/table.csv; echo '{rule}' >.gitignore")
+    shell("echo import kit >main.py")
+    bundle = Bundle(os.getcwd())
+    Project(bundle, is_live=False).add_file("main.py")
+    assert sorted(it for it in bundle.files if it.startswith("kit/")) == ["kit/__init__.py", *more, "kit/table.csv"]
+    with pytest.warns(UserWarning, match="is not sent") as warnings:
+        bundle.warn_about_left_out()
+    assert [str(it.message).split()[0] for it in warnings] == ["kit/id_rsa", *{"kit/b.key"} - {*more}]

@@ -166,9 +166,9 @@ def test_log_of_a_function_names_only_lost_files(project):
         if __name__ == "__main__":
             print(flow.submit().wait(show=False).id)
     """
-    project.write({"flow.py": flow, "given": bytes(2 << 20), ".env": "", ".git/HEAD": ""})
+    project.write({"flow.py": flow, "given": bytes(2 << 20), ".gitignore": "*.csv", "rows.csv": ""})
     done = project.start("python", "flow.py")
-    assert "also sends .git and .env" in done.stderr
+    assert "rows.csv is not sent, because git ignores it" in done.stderr
     log = project.start("mesonctl", "logs", done.stdout.strip(), "--follow")
     assert "has written: forgotten (2.0 MiB);" in log.stdout
     assert "never committed" in log.stdout

@@ -8,12 +8,12 @@ import io
 import os
 import sys
 import tarfile
-import warnings
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
 
 from . import MesonError
+from ._shipping import private
 from ._shipping.memo import Memo, T, stamp
 
 SAME_PACKAGES = ".meson-packages/requirements.txt"
@@ -70,6 +70,9 @@ class Bundle:
         self._bytes = 0
         # What to do if it is too large.
         self.remedy = _REMEDY
+        self.private = private.Private()
+        # The paths that a folder or a package is sent without, each with the cause.
+        self.left_out: dict[str, str] = {}
 
     @property
     def is_large(self) -> bool:
@@ -91,16 +94,14 @@ class Bundle:
         return None
 
     def add(self, file: str, what: str) -> list[str]:
-        """Adds a file, or the files of a folder. Returns their paths."""
+        """Adds a file, or the files of a folder without the private ones. Returns their paths."""
         path = self.path_of(file)
         full = os.path.join(self.root, file)
         if path is None:
             raise MesonError(f"cannot use {what}: {full} is not in {self.root}; move it there, or link it there")
         found: list[tuple[str, str, os.stat_result]] = []
-        if os.path.isdir(full):
-            _warn_about_private_files(full, what)
         try:
-            for inside, name in _files_below(full, path):
+            for inside, name in self._files_below(full, path):
                 found.append((inside, name, os.stat(inside)))
                 if len(found) > _MAX_FILES:
                     raise MesonError(f"cannot use {what}: it has over {_MAX_FILES:,} files; {_REMEDY}")
@@ -109,6 +110,22 @@ class Bundle:
                 f"cannot use {what}: {error.strerror} ({error.filename}); paths are relative to {self.root}"
             ) from None
         return self.add_all(found, what)
+
+    def _files_below(self, file: str, path: str) -> Iterator[tuple[str, str]]:
+        if not os.path.isdir(file):
+            yield file, path
+            return
+        for name in sorted(os.listdir(file)):
+            inside, below = os.path.join(file, name), name if path == "." else f"{path}/{name}"
+            if self.private.has(inside):
+                self.left_out[below] = private.IS_PRIVATE
+            elif name != "__pycache__":
+                yield from self._files_below(inside, below)
+
+    def warn_about_left_out(self) -> None:
+        """Call it when the bundle is complete, because a later step may name such a file."""
+        for cause in (private.IS_PRIVATE, private.IS_IGNORED):
+            private.warn([it for it, why in self.left_out.items() if why == cause and it not in self.files], cause)
 
     def add_all(self, found: list[tuple[str, str, os.stat_result]], what: str) -> list[str]:
         """Adds files, each with its path and its status. Returns the paths. Refuses too many bytes before it reads."""
@@ -198,24 +215,6 @@ class _Limited(io.BytesIO):
         if self.tell() + len(data) > _MAX_BYTES:
             raise self._bundle._too_large()
         return super().write(data)
-
-
-def _warn_about_private_files(folder: str, what: str) -> None:
-    if found := [name for name in (".git", ".env", ".venv") if os.path.exists(os.path.join(folder, name))]:
-        message = (
-            f"{what} also sends {' and '.join(found)} to the cluster, even if git ignores them; name only the files "
-            "that the step needs, or use meson.Script, which respects .gitignore"
-        )
-        warnings.warn(message, stacklevel=1)
-
-
-def _files_below(file: str, path: str) -> Iterator[tuple[str, str]]:
-    if not os.path.isdir(file):
-        yield file, path
-        return
-    for name in sorted(os.listdir(file)):
-        if name != "__pycache__":
-            yield from _files_below(os.path.join(file, name), name if path == "." else f"{path}/{name}")
 
 
 def _largest(files: Iterable[tuple[str, int]]) -> str:

@@ -21,6 +21,7 @@ from ._runtime import PACKAGE
 from ._shipping import frozen, local_packages, revision, syntax, unsent
 from ._shipping.code import describe
 from ._shipping.project import Project, steps_of
+from ._shipping.worktree import paths_in
 from .bundle import Bundle
 from .call import module_name
 
@@ -35,7 +36,7 @@ def main(folder: str) -> None:
     del sys.path[0]
     warnings.showwarning = _show_warning
     try:
-        name, text = "answer", json.dumps(_promote(request) if "promote" in request else _compile(request, folder))
+        name, text = "answer", json.dumps(_carry_out(request, folder))
     except MesonError as error:
         name, text = "error", str(error)
     except Exception as error:
@@ -57,6 +58,12 @@ def _show_warning(
     is_own = filename.startswith(("<", PACKAGE))
     place = "" if is_own else f"{filename.removeprefix(os.path.join(os.getcwd(), ''))}:{lineno}: "
     print(plain(f"warning: {place}{message}"), file=sys.stderr)
+
+
+def _carry_out(request: dict[str, Any], folder: str) -> object:
+    if "paths_in" in request:
+        return sorted(paths_in(request["paths_in"]))
+    return _promote(request) if "promote" in request else _compile(request, folder)
 
 
 def _promote(request: dict[str, Any]) -> str:
@@ -118,6 +125,7 @@ def _language_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
     project.complete(definition, listed)
     code = describe(project, definition, listed)
     local_packages.add(definition, bundle)
+    bundle.warn_about_left_out()
     return {"definition": definition, "code": code, "frozen": frozen.warning(bundle, None)}, bundle
 
 

@@ -128,7 +128,7 @@ pub(crate) async fn run(
         }
         return Ok(());
     }
-    let arguments = Arguments::read(&[], &[], &compiled.params).await?;
+    let arguments = Arguments::read(&[], &[], &compiled.params, None).await?;
     let mut printed = Printed::default();
     let accepted = workflow::send(client, compiled, arguments, &options, &mut printed).await?;
     let Some(accepted) = accepted else {

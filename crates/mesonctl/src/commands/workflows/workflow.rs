@@ -93,7 +93,8 @@ pub(crate) async fn prepare(
     has_key: bool,
 ) -> Result<(Workflow, Arguments), Failure> {
     let workflow = compile(client, file, Some(params), has_key).await?;
-    let arguments = Arguments::read(params, &workflow.definition.params, &workflow.params).await?;
+    let (known, project) = (&workflow.definition.params, file.parent());
+    let arguments = Arguments::read(params, known, &workflow.params, project).await?;
     workflow.check(file, &arguments.values)?;
     Ok((workflow, arguments))
 }
@@ -165,7 +166,7 @@ pub(crate) async fn start(
         false => None,
     };
     let known = definition.as_ref().map_or(&[][..], |it| &it.params);
-    let arguments = Arguments::read(params, known, &BTreeMap::new()).await?;
+    let arguments = Arguments::read(params, known, &BTreeMap::new(), None).await?;
     if let Some(definition) = &definition {
         arguments.upload(client, definition).await?;
     }

@@ -15,7 +15,7 @@ from .. import MesonError, flow, lowering, packages
 from .._client import sending
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
-from .._shipping import installed, left_behind, local_packages, missing, seeds, syntax, targets, worktree
+from .._shipping import installed, left_behind, local_packages, missing, private, seeds, syntax, targets, worktree
 from .._shipping.code import describe
 from .._shipping.modules import Module
 from .._shipping.project import Project, steps_of
@@ -92,6 +92,7 @@ def compile(
     `defaults` replace those of the function.
     """
     uploads = Uploads()
+    uploads.select = lambda folder, named: worktree.entries(targets.home_of(workflow.__wrapped__), folder, named)
     declared, values = parameters.of(workflow, given, uploads, defaults)
     if is_deploying() and texts is None:
         parameters.mark_optional(workflow, declared)
@@ -115,6 +116,10 @@ def compile(
         unsent = Unsent(compiler.project.bundle, compiler.filled)
         unsent.send()
         lacking = unsent.names()
+    elif compiler.sends_root:
+        for path in Unsent(compiler.project.bundle, ()).likely_inputs():
+            compiler.project.bundle.left_out.setdefault(path, private.IS_IGNORED)
+    compiler.project.bundle.warn_about_left_out()
     nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
     return Compiled(definition, compiler.project.bundle, uploads, params, nulls, code, compiler.bare, lacking)
 
@@ -169,6 +174,9 @@ class Compiler:
         # The same without the copies of the project that scripts get.
         self._chosen: set[str] = set()
         self._add_worktree = cache(partial(worktree.add, self.project.bundle))
+        self._named: dict[str, list[str]] = {}
+        # Whether the `files` of a step name the whole project.
+        self.sends_root = False
         # The paths that scripts get besides their copy. `None`: no script runs in a copy.
         self.filled: set[str] | None = None
         self._cells: Cells | None = None
@@ -214,12 +222,20 @@ class Compiler:
             if not is_in_place:
                 self.filled = {*(self.filled or ()), *file.without}
         else:
-            paths = self.project.bundle.add(file, f"the file {file!r} of step {call.step.name}{call.place}")
+            paths = self._add_named(file, f"the file {file!r} of step {call.step.name}{call.place}")
             self._chosen.update(paths if file in call.step.files else ())
         for added in paths:
             if added.endswith(".py"):
                 self.project.add_file(added)
         return paths
+
+    def _add_named(self, file: str, what: str) -> list[str]:
+        if file not in self._named:
+            bundle = self.project.bundle
+            is_root = worktree.is_root(bundle, file)
+            self.sends_root |= is_root
+            self._named[file] = worktree.add_root(bundle, file) if is_root else bundle.add(file, what)
+        return self._named[file]
 
     def files(self, call: Call) -> dict[str, str]:
         """Adds the files that a step names. Returns their digests."""

@@ -21,7 +21,7 @@ IN_PLACE, IS_REUSABLE, NEEDS_FILES = "(in place)", "(is reusable)", "(needs file
 def linked(options: Mapping[str, Any]) -> list[str]:
     """Returns the paths that the executor fills: those of the data, and then that of the checkpoint."""
     checkpoint = [options["checkpoint"]] if options.get("checkpoint") else []
-    paths = [*_paths("data", options.get("data")), *_paths("checkpoint", checkpoint)]
+    paths = [*_data(options.get("data"))[0], *_paths("checkpoint", checkpoint)]
     for path in paths:
         if path == "." or sum(f"{path}/".startswith(f"{it}/") for it in paths) > 1:
             raise MesonError(
@@ -29,6 +29,14 @@ def linked(options: Mapping[str, Any]) -> list[str]:
                 "of their paths; name separate folders"
             )
     return paths
+
+
+def _data(given: Any) -> tuple[list[str], list[str]]:
+    """Returns the paths of the data, and apart from them the files that are named within its folders."""
+    paths = _paths("data", given)
+    inner = [path for path in paths if any(path.startswith(f"{it}/") for it in paths)]
+    files = [] if isinstance(given, Mapping) else [it for it in inner if _in_project(it).is_file()]
+    return [it for it in paths if it not in files], files
 
 
 def chosen(options: Mapping[str, Any]) -> list[str]:
@@ -60,6 +68,8 @@ def lower(options: dict[str, Any]) -> dict[str, Any]:
         settings["keep"] = keep
         options["outputs"] = [*(options.get("outputs") or ()), _OUTPUT]
     if data:
+        for file in map(_in_project, _data(data)[1]):
+            flow.recording().uploads.named.add(os.path.join(os.path.realpath(file.parent), file.name))
         names = [f"linked_data_{number}" for number in range(len(links))]
         values = data.values() if isinstance(data, Mapping) else map(_in_project, links)
         settings["data"] = dict(zip(links, names))

@@ -7,13 +7,10 @@ import re
 import shutil
 import subprocess
 import tempfile
-import textwrap
-import warnings
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from .. import MesonError
-from ..bundle import Bundle
 
 # Hooks have these variables. With only the first one, git takes the current folder for the top.
 _OF_HOOKS = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
@@ -55,6 +52,14 @@ def top_of(folder: str) -> str:
     return str(_repository(Path(folder).resolve())) if is_versioned(folder) else ""
 
 
+def tracked(folder: str) -> set[str]:
+    """Returns the tracked paths in a folder. If git fails, no path counts as tracked."""
+    try:
+        return set(git(folder, "ls-files", "-z").split("\0")) if _repository(Path(folder).resolve()) else set()
+    except MesonError:
+        return set()
+
+
 class Rules:
     """The rules for a project, and for the places to which its links lead."""
 
@@ -66,9 +71,6 @@ class Rules:
         """Returns the paths in a folder that are not ignored. The caller looks into those that are folders."""
         listed = self._ask(folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
         return sorted(set(os.listdir(folder)) - {".git"} if listed is None else {it.rstrip("/") for it in listed})
-
-    def is_tracked(self, file: str) -> bool:
-        return bool(self._ask(os.path.dirname(file), "ls-files", "-z", "--", os.path.basename(file)))
 
     def ignored(self, paths: Sequence[str]) -> set[str]:
         """Returns the ignored ones of some real paths."""
@@ -109,21 +111,6 @@ class Rules:
                 yield from filter(_FOR_NAME.fullmatch, file.read_bytes().splitlines())
             except OSError as error:
                 raise MesonError(f"cannot apply {file}: {error.strerror}; make it readable") from None
-
-
-def warn_about_data(bundle: Bundle, package: str, files: Sequence[str]) -> None:
-    """Names the ignored ones of the data files that travel with a package. It may need them, like generated tables."""
-    paths = [os.path.realpath(it) for it in files if bundle.path_of(it) not in bundle.files]
-    if not paths:
-        return
-    try:
-        found, verb = Rules(bundle.root).ignored(paths), "ignores"
-    except MesonError:
-        found, verb = set(paths), "cannot check"
-    if found:
-        names = textwrap.shorten(", ".join(sorted(map(os.path.basename, found))), 300)
-        message = f"the package {package} is sent with files that git {verb}: {names}; move private ones out of it"
-        warnings.warn(message, stacklevel=1)
 
 
 def _repository(real: Path) -> Path | None:

@@ -16,7 +16,7 @@ from urllib.parse import unquote
 from .. import MesonError, environment
 from .._values import toml
 from ..bundle import SAME_PACKAGES, Bundle
-from . import ignored, modules
+from . import modules, worktree
 from .project import argv_of, steps_of
 
 _BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "MANIFEST.in")
@@ -117,9 +117,7 @@ def _sources(folder: str, bundle: Bundle) -> list[str]:
         files = [it for it in modules.package_files(paths[name]) if ".egg-info" not in it[0]]
         code = [file for file, _ in files if modules.is_code(file)]
         if code or name == "src":
-            data = modules.small_data(files)
-            ignored.warn_about_data(bundle, paths[name], data)
-            found += [*code, *data]
+            found += [*code, *worktree.package_data(bundle, paths[name], modules.small_data(files))]
     has_packages = bool(found)
     for name in names:
         stem, ending = os.path.splitext(name)

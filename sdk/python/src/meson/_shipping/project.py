@@ -18,7 +18,7 @@ from typing import Any
 from .. import _stored
 from ..bundle import Bundle
 from ..call import module_name
-from . import ignored, modules
+from . import modules, worktree
 from .keys import Key, arguments_of
 from .modules import Finder, Module
 from .reach import Reach
@@ -206,7 +206,7 @@ class Project:
         if self.bundle.path_of(package.file) in self.copied and package.name not in sys.modules:
             data = [file for file in data if self.bundle.path_of(file) in self.copied]
         if not modules.is_library_folder(package.import_folder) or self._inside(package):
-            ignored.warn_about_data(self.bundle, folder, data)
+            data = worktree.package_data(self.bundle, folder, data)
         paths = {file: f"{place}/{os.path.relpath(file, folder).replace(os.sep, '/')}" for file, _ in files}
         for file in [*data, *filter(modules.is_code, paths)]:
             self.bundle.add_as(file, paths[file], f"the package {package.name}")

@@ -88,6 +88,9 @@ class Unsent:
             if content != [path[:-1]] and not re.search(r"(^|/)\.(?!env$)", path)
         ]
 
+    def likely_inputs(self) -> list[str]:
+        return [*filter(self._is_likely_input, self.names())]
+
     def _is_likely_input(self, path: str) -> bool:
         content, size = self._found[path], 0
         if _USUAL_OUTPUT.search(path):
@@ -107,7 +110,7 @@ class Unsent:
             warnings.warn(f"{problem}; if it needs `..`, {_IN_PLACE}", stacklevel=1)
         content = "".join(f"{it}\0" for it in [os.path.realpath(self._bundle.root), *sorted(paths)])
         self._bundle.put(_LIST, content.encode(errors="replace"), "the list of unsent files")
-        if likely := [*filter(self._is_likely_input, self.names())]:
+        if likely := self.likely_inputs():
             shown = ", ".join(likely[:_NAMED]) + (f", and {len(likely) - _NAMED} more" if likely[_NAMED:] else "")
             message = f"the copy will lack {shown}; to send an input, use --data, or {_IN_PLACE}"
             memo = Memo(f"{self._bundle.root} unsent")

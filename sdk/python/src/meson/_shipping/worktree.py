@@ -1,4 +1,4 @@
-"""The files of a whole project: all that git does not ignore."""
+"""The files of a whole project or package: all that git does not ignore, and that are not private."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ import os
 import stat
 import warnings
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
 from .. import MesonError
+from .._values import long
 from ..bundle import _MAX_FILES, Bundle
+from . import private
 from .ignored import Rules
 
 _REMEDY = "add it to .gitignore; if the script reads it, name it in `data` (mesonctl run --data PATH)"
@@ -32,8 +34,28 @@ class Worktree(str):
 
 def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
     """Adds the project to a bundle, and returns the paths. Refuses a large one before it reads a file."""
+    found = _project(bundle, "", without)
+    _warn_about_links(found)
+    _warn_about_empty_folders(bundle.root, found, without)
+    return bundle.add_all(found, f"the project {bundle.root}")
+
+
+def is_root(bundle: Bundle, file: str) -> bool:
+    """Returns whether a path in `files` names the whole project."""
+    full = os.path.join(bundle.root, file)
+    return os.path.isdir(full) and os.path.samefile(full, bundle.root)
+
+
+def add_root(bundle: Bundle, file: str) -> list[str]:
+    """Adds the project under a name from `files`, and returns the paths."""
+    path = bundle.path_of(file) or "."
+    return bundle.add_all(_project(bundle, "" if path == "." else f"{path}/", ()), f"the project {bundle.root}")
+
+
+def _project(bundle: Bundle, prefix: str, without: Sequence[str]) -> list[_Found]:
     found = []
-    for file, path, status in _files(Rules(bundle.root), bundle.root, "", tuple(f"{it}/" for it in without), ()):
+    skipped = tuple(f"{it}/" for it in without)
+    for file, path, status in _files(bundle, Rules(bundle.root), bundle.root, prefix, skipped, ()):
         if path != path.encode(errors="replace").decode():
             raise MesonError(f"cannot send {path!r}: its name is not UTF-8; rename it, or add it to .gitignore")
         found.append((file, path, status))
@@ -41,9 +63,59 @@ def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
             name = Counter(it[1].partition("/")[0] for it in found).most_common(1)[0][0]
             raise MesonError(f"cannot send {bundle.root}: it has over {_MAX_FILES:,} files, most in {name}; {_REMEDY}")
     bundle.remedy = _REMEDY
-    _warn_about_links(found)
-    _warn_about_empty_folders(bundle.root, found, without)
-    return bundle.add_all(sorted(found, key=lambda it: it[1]), f"the project {bundle.root}")
+    return sorted(found, key=lambda it: it[1])
+
+
+def paths_in(root: str) -> set[str]:
+    """Returns the files of a project, and the folders around them. Lists the private files in a warning."""
+    bundle, found = Bundle(os.path.realpath(root)), set()
+    for _, path, _ in _project(bundle, "", ()):
+        while path and path not in found:
+            found.add(path)
+            path = path.rpartition("/")[0]
+    bundle.warn_about_left_out()
+    return found
+
+
+def package_data(bundle: Bundle, package: str, files: list[str]) -> list[str]:
+    """Returns those data files of a package that are neither ignored nor private."""
+    new = {it: os.path.realpath(it) for it in files if bundle.path_of(it) not in bundle.files}
+    if not new:
+        return files
+    whole = [os.path.realpath(it) for it in (package, os.path.join(package, "__init__.py"))]
+    try:
+        ignored = Rules(bundle.root).ignored([*whole, *new.values()])
+    except MesonError as error:
+        ignored = set()
+        warnings.warn(f"the package {package} is sent with its data files: {error}", stacklevel=1)
+    # A rule for a generated or installed package does not tell its files apart.
+    causes = {it: private.IS_IGNORED for it, real in new.items() if real in ignored and ignored.isdisjoint(whole)}
+    causes.update({it: private.IS_PRIVATE for it in new if bundle.private.has(it)})
+    bundle.left_out.update({bundle.path_of(it) or it: cause for it, cause in causes.items()})
+    return [it for it in files if it not in causes]
+
+
+def entries(root: str, folder: str, named: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Returns the `long.entries` of a folder in a value, without the private ones that are not `named`.
+
+    The rules of git apply if the folder has the `root` of the project.
+    """
+    real, hidden, left_out = os.path.realpath(folder), private.Private(), []
+    allowed = paths_in(real) if os.path.join(os.path.realpath(root), "").startswith(os.path.join(real, "")) else None
+
+    def is_left_out(entry: str) -> bool:
+        if allowed is not None:
+            return entry.replace(os.sep, "/") not in allowed
+        path = os.path.join(real, entry)
+        if path in named or not hidden.has(path):
+            return False
+        left_out.append(os.path.join(os.path.basename(os.path.abspath(folder)), entry))
+        return True
+
+    for entry, link in long.entries(folder, is_left_out=is_left_out):
+        # Without `.git`, such a link would lead nowhere.
+        yield entry, "" if link and private.is_annexed(os.path.realpath(os.path.join(real, entry))) else link
+    private.warn(left_out, private.IS_PRIVATE)
 
 
 def _warn_about_links(found: list[_Found]) -> None:
@@ -81,7 +153,7 @@ def _warn_about_empty_folders(root: str, found: list[_Found], without: Sequence[
 
 
 def _files(
-    rules: Rules, folder: str, prefix: str, without: tuple[str, ...], around: tuple[str, ...]
+    bundle: Bundle, rules: Rules, folder: str, prefix: str, without: tuple[str, ...], around: tuple[str, ...]
 ) -> Iterator[_Found]:
     """Follows submodules and links. `around` has the real paths of the folders that have led here."""
     folder = os.path.realpath(folder)
@@ -89,7 +161,7 @@ def _files(
     names = rules.names(folder)
     without += tuple(prefix + it.removesuffix("pyvenv.cfg") for it in names if it.endswith("/pyvenv.cfg"))
     names = [it for it in names if not f"{prefix}{it}/".startswith(without) and "__pycache__" not in it.split("/")]
-    plain = _plain_files(around[-1], names)
+    plain = _plain_files(around[-1], names, bundle.private)
     yield from ((around[-1] + name, prefix + name, status) for name, status in plain.items())
     places = {name: os.path.normpath(os.path.join(folder, name)) for name in names if name not in plain}
     targets = {name: os.path.realpath(it) for name, it in places.items() if os.path.exists(it)}
@@ -101,26 +173,24 @@ def _files(
             message = f"{path} is not sent, because git ignores its target; if the script reads it, name it in `data`"
             warnings.warn(message, stacklevel=1)
         elif os.path.isdir(real):
-            yield from _files(rules, real, f"{path}/", without, around)
-        elif any(os.path.basename(it) == ".env" and not rules.is_tracked(it) for it in {places[name], real}):
-            message = f"{path} is not sent, because it may have passwords; use secrets, or name it in `data`"
-            warnings.warn(message, stacklevel=1)
+            yield from _files(bundle, rules, real, f"{path}/", without, around)
+        elif bundle.private.has(places[name]):
+            bundle.left_out[path] = private.IS_PRIVATE
         elif os.path.isfile(real):
             yield real, path, os.stat(real)
 
 
-def _plain_files(start: str, names: list[str]) -> dict[str, os.stat_result]:
-    """Returns the files that need no further check, with one system call for each. No link leads to them."""
+def _plain_files(start: str, names: list[str], hidden: private.Private) -> dict[str, os.stat_result]:
+    """Returns the files that need no further check. No link leads to them."""
     folders = {it.rpartition("/")[0] for it in names}
     direct = {it for it in folders if os.path.realpath(start + it) == os.path.normpath(start + it)}
     found = {}
     for name in names:
-        folder, _, last = name.rpartition("/")
         try:
             status = os.lstat(start + name)
         except OSError:
             continue
-        if folder in direct and last != ".env" and stat.S_ISREG(status.st_mode):
+        if name.rpartition("/")[0] in direct and stat.S_ISREG(status.st_mode) and not hidden.has(start + name, status):
             found[name] = status
     return found
 

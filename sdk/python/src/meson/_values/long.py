@@ -107,7 +107,9 @@ def copy(source: str, target: str) -> None:
         os.utime(os.path.join(target, entry), ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
-def entries(top: str, folder: str = "", is_linked: bool = False) -> Iterator[tuple[str, str]]:
+def entries(
+    top: str, folder: str = "", is_linked: bool = False, is_left_out: Callable[[str], bool] = lambda _: False
+) -> Iterator[tuple[str, str]]:
     """Returns the paths in a folder, itself first, each with its target if it stays a link.
 
     The executor has the same rules: `Links::FollowOutside` in crates/artifacts/src/archive.rs.
@@ -116,13 +118,15 @@ def entries(top: str, folder: str = "", is_linked: bool = False) -> Iterator[tup
     yield folder, ""
     for name in names:
         entry = os.path.join(folder, name)
+        if is_left_out(entry):
+            continue
         path = os.path.join(top, entry)
         link = os.readlink(path) if os.path.islink(path) else ""
         leaves = os.path.isabs(link) or os.path.normpath(os.path.join(folder, link)).split(os.sep)[0] == os.pardir
         if link and not (is_linked or leaves or link != os.path.normpath(link)):
             yield entry, link
         elif os.path.isdir(path):
-            yield from entries(top, entry, is_linked or bool(link))
+            yield from entries(top, entry, is_linked or bool(link), is_left_out)
         else:
             yield entry, ""
 

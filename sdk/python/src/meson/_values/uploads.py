@@ -8,6 +8,7 @@ import os
 import shutil
 import tarfile
 import tempfile
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 from .. import MesonError
@@ -19,6 +20,9 @@ from .forms import FILE, OUTLINE, is_file
 _MAX_FOLDER_BYTES = 2 << 30
 _MAX_FOLDER_FILES = 200_000
 
+# Paths in a folder, as `long.entries` returns them.
+_Entries = Iterable[tuple[str, str]]
+
 
 class Uploads:
     """Converts values to JSON, and keeps their files until it is deleted."""
@@ -27,6 +31,10 @@ class Uploads:
         self._folder = tempfile.TemporaryDirectory(prefix="meson-", dir=inside)
         # Whether tuples, keys and subclasses keep their types, as in the calls of a dynamic workflow.
         self.is_exact = False
+        # Chooses the entries of a folder of the user. It gets the folder and `named`. `None`: all are sent.
+        self.select: Callable[[str, Collection[str]], _Entries] | None = None
+        # The files in such folders that the user has named too.
+        self.named: set[str] = set()
         self._count = 0
         # The file with the content of each digest.
         self._files: dict[str, str] = {}
@@ -58,7 +66,7 @@ class Uploads:
         try:
             encoded = encoder.encode(value, exact or self.is_exact)
             for file in encoder.files:
-                _check_size(file[FILE])
+                _check_size(file[FILE], self._entries)
         except MesonError as error:
             raise MesonError(f"cannot pass `{name}`{place}: {error}") from None
         self.code += encoder.code
@@ -87,11 +95,14 @@ class Uploads:
         reference = {"name": os.path.basename(path), "digest": digest, "bytes": os.path.getsize(file)}
         return {**reference, "directory": True} if file != path else reference
 
+    def _entries(self, folder: str) -> _Entries:
+        return self.select(folder, self.named) if self.select and not self.has(folder) else long.entries(folder)
+
     def _pack(self, folder: str) -> str:
         """Writes a tar file without times and owners, so that equal folders have equal digests."""
         file = self.new_path("folder.tar")
         with tarfile.open(file, "w", format=tarfile.GNU_FORMAT) as archive:
-            for name, link in list(long.entries(folder))[1:]:
+            for name, link in list(self._entries(folder))[1:]:
                 path, entry = os.path.join(folder, name), tarfile.TarInfo(name.replace(os.sep, "/"))
                 if link or os.path.isdir(path):
                     entry.type, entry.linkname, entry.mode = tarfile.SYMTYPE if link else tarfile.DIRTYPE, link, 0o755
@@ -120,10 +131,10 @@ def digest_of(file: str) -> str:
     return f"sha256:{hasher.hexdigest()}"
 
 
-def _check_size(path: str) -> None:
+def _check_size(path: str, entries: Callable[[str], _Entries]) -> None:
     size = 0
     try:
-        for count, (name, link) in enumerate(long.entries(path) if os.path.isdir(path) else ()):
+        for count, (name, link) in enumerate(entries(path) if os.path.isdir(path) else ()):
             size += 0 if link else os.path.getsize(os.path.join(path, name))
             if size > _MAX_FOLDER_BYTES or count > _MAX_FOLDER_FILES:
                 raise MesonError(

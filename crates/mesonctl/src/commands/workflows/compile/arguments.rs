@@ -8,7 +8,9 @@ use meson_core::definition::{Definition, Param, ParamType};
 use meson_core::expression::ArtifactRef;
 use meson_core::units::Bytes;
 use serde_json::Value;
+use tempfile::TempDir;
 
+use super::private;
 use crate::api::client::Client;
 use crate::api::transfers::{place_of, upload_known};
 use crate::commands::runs::gates::parameter;
@@ -26,23 +28,27 @@ pub(crate) struct Arguments {
     /// Texts, which the coordinator converts to the types of the parameters, and references to files.
     pub(crate) values: BTreeMap<String, Value>,
     files: Vec<PendingUpload>,
+    /// What is uploaded instead of folders with private files.
+    mirrors: Vec<TempDir>,
 }
 
 impl Arguments {
-    /// Adds the values of the command line to `defaults`. `params` are those of the workflow.
+    /// Adds the values of the command line to `defaults`. `params` are those of the workflow. `project` is the folder of
+    /// its file, if it has one here.
     pub(crate) async fn read(
         given: &[(String, String)],
         params: &[Param],
         defaults: &BTreeMap<String, Value>,
+        project: Option<&Path>,
     ) -> Result<Self, Failure> {
         let mut all = Self {
             values: defaults.clone(),
-            files: Vec::new(),
+            ..Self::default()
         };
         for (name, text) in given {
             let param = params.iter().find(|param| param.name == *name);
             let value = match text.strip_prefix('@').map(Path::new).zip(param) {
-                Some((path, param)) => all.file(param, path).await?,
+                Some((path, param)) => all.file(param, path, project).await?,
                 None => None,
             };
             let value = value.unwrap_or_else(|| text.clone().into());
@@ -52,11 +58,18 @@ impl Arguments {
     }
 
     /// Returns the value for `@path`. `None`: it is a text, like `@alice`.
-    async fn file(&mut self, param: &Param, path: &Path) -> Result<Option<Value>, Failure> {
+    async fn file(
+        &mut self,
+        param: &Param,
+        path: &Path,
+        project: Option<&Path>,
+    ) -> Result<Option<Value>, Failure> {
         let (name, shown) = (&param.name, path.display());
         match (param.kind, path.exists()) {
             (ParamType::Any, true) => {
-                let content = read(path).await?;
+                let mirror = private::mirror(path, project)?;
+                let content = read(mirror.as_ref().map_or(path, TempDir::path)).await?;
+                self.mirrors.extend(mirror);
                 let (blob, full) = (
                     content.blob(),
                     std::path::absolute(path).unwrap_or_default(),

@@ -1,6 +1,7 @@
 //! Compiles a workflow file, in the workflow language or in Python, and uploads its files.
 
 pub(crate) mod arguments;
+mod private;
 mod project;
 pub(crate) mod python;
 
@@ -12,7 +13,7 @@ use meson_artifacts::bundle::{self, Packing};
 use meson_artifacts::project::{Project, is_large};
 use meson_core::definition::{Definition, Step, StepKind};
 use meson_core::run::RunCode;
-use meson_dsl::{Compiled, History, Options, Warning, compile_path};
+use meson_dsl::{Compiled, History, Options, Warning};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -161,7 +162,8 @@ pub(crate) fn validated(workflow: Workflow) -> Result<Workflow, Failure> {
 /// If a step requests no resources, compiles the file again with the memory usage of earlier runs, so that the compiler
 /// can warn about steps that need more than the default.
 async fn compile_language(client: &Client, file: &Path) -> Result<Compiled, Failure> {
-    let compiled = compile_with(file, History::default(), None)?;
+    let (compiled, left_out) = compile_with(file, History::default(), None)?;
+    private::warn(&left_out);
     let requests_resources = |(_, step): (_, &Step)| step.resources.stated || !step.kind.has_task();
     if compiled.definition.steps().all(requests_resources) {
         return Ok(compiled);
@@ -170,21 +172,22 @@ async fn compile_language(client: &Client, file: &Path) -> Result<Compiled, Fail
     if peak_mem.is_empty() {
         return Ok(compiled);
     }
-    compile_with(file, History { peak_mem }, None)
+    Ok(compile_with(file, History { peak_mem }, None)?.0)
 }
 
+/// Also returns the private paths that its folders are sent without.
 fn compile_with(
     file: &Path,
     history: History,
     params: Option<BTreeMap<String, Value>>,
-) -> Result<Compiled, Failure> {
+) -> Result<(Compiled, Vec<PathBuf>), Failure> {
     let options = Options {
         params,
         history,
         ..Options::default()
     };
     let color = std::io::stderr().is_terminal();
-    compile_path(file, &options).map_err(|diagnostics| {
+    private::compile(file, &options).map_err(|diagnostics| {
         Failure::Diagnostics(plain::colored(color, |it| diagnostics.render(it, WIDTH)))
     })
 }
