@@ -93,6 +93,21 @@ def test_script_that_lacks_earlier_files_gets_a_warning(project):
         assert f"does not get the files of {lack}" in printed
 
 
+@pytest.mark.parametrize("code", [0, 1])
+def test_small_text_file_with_a_secret_is_kept_only_by_name(project, code):
+    script = f"""
+        mkdir out; echo "$URL" | tee out/config.json >named; ln -s config.json out/link
+        echo 'password: Walnut83' >out/split.yaml; echo warehouse.example.org >out/host
+        printf '\\0%s' "$URL" >out/model; exit {code}
+    """
+    project.write({"train.sh": script})
+    project.run("sh", "-c", f"echo mysql://ml:Walnut83@warehouse.example.org | {program('mesonctl')} secret set kept")
+    flags = "--secret", "URL=kept", "--keep", "out", "--keep", "named"
+    id, done = run(project, *flags, "--", "sh", "train.sh", code=code)
+    assert sorted(fetch(project, id)) == ["named", "out/host", "out/model"]
+    assert "are not kept: out/config.json, out/split.yaml;" in done.stderr
+
+
 def test_failure_keeps_files_and_names_ignored_paths(project):
     script = "import os; os.system('git init -q clone'); open('model', 'w').write('weights'); open('data/rows')"
     project.write({"train.py": script, ".gitignore": "a.log\n/data/\n", "a.log": "", "data/rows": ""})

@@ -85,8 +85,8 @@ pub(super) async fn outputs(
         all.insert(name.clone(), file_order::reference(&stored, path).await?);
     }
     if declared.len() < spec.outputs.len() {
+        let folder = attempt.workdir.gather(attempt, secrets).await?;
         attempt.workdir.check_files(attempt).await?;
-        let folder = attempt.workdir.gather(attempt, &secrets.masker()).await?;
         let stored = results.store(KEPT_FILES, &folder).await?;
         all.insert(
             KEPT_FILES.to_owned(),

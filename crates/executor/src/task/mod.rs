@@ -376,7 +376,7 @@ impl Attempt<'_> {
         }
         let outcome = self.moments.end(outcome, &self.payload.spec).await;
         if self.workdir.keeps() {
-            Box::pin(salvage::store(self, &outcome, &secrets.masker(), stop)).await;
+            Box::pin(salvage::store(self, &outcome, &secrets, stop)).await;
         }
         let succeeded = matches!(&outcome, Outcome::Completed(it) if it.failure.is_none());
         self.workdir

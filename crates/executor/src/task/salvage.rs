@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::Attempt;
 use super::checkpoints::tell;
 use super::results::Results;
-use crate::attempt::masking::Masker;
 use crate::attempt::outcome::Outcome;
 use crate::attempt::runner::StopSignal;
+use crate::setup::secrets::Secrets;
 
 const AFTER_FAILURE: Duration = Duration::from_secs(1_800);
 const AFTER_STOP: Duration = Duration::from_secs(120);
@@ -22,7 +22,7 @@ const ASK_WITHIN: Duration = Duration::from_secs(10);
 pub(super) async fn store(
     attempt: &Attempt<'_>,
     outcome: &Outcome,
-    masker: &Masker,
+    secrets: &Secrets,
     stop: &mut StopSignal,
 ) {
     let resumes = attempt.resumes_from_files();
@@ -45,13 +45,13 @@ pub(super) async fn store(
         return;
     }
     let stored = tokio::select! {
-        stored = upload(attempt, masker, is_stopped, resumes) => stored,
+        stored = upload(attempt, secrets, is_stopped, resumes) => stored,
         () = deadline(stop, is_stopped) => Err("the time for their upload is over".to_owned()),
     };
     if let Err(cause) = stored {
         attempt.workdir.forget_stored();
         let text = format!("cannot keep the files of this attempt: {cause}");
-        attempt.logs.stderr.note(&masker.mask(&text));
+        attempt.logs.stderr.note(&secrets.masker().mask(&text));
     }
 }
 
@@ -72,7 +72,7 @@ async fn deadline(stop: &mut StopSignal, is_stopped: bool) {
 
 async fn upload(
     attempt: &Attempt<'_>,
-    masker: &Masker,
+    secrets: &Secrets,
     is_stopped: bool,
     resumes: bool,
 ) -> Result<(), String> {
@@ -88,7 +88,7 @@ async fn upload(
     let layout = attempt.layout.of_step(&attempt.payload.spec);
     let folder = attempt
         .workdir
-        .gather(attempt, masker)
+        .gather(attempt, secrets)
         .await
         .map_err(|it| it.0.message)?;
     let stored = Results::new(attempt, &layout)

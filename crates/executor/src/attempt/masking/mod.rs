@@ -123,6 +123,11 @@ impl Masker {
         !self.find_whole(text.as_bytes(), false).is_empty()
     }
 
+    /// Returns whether a file has a value, or a password within one.
+    pub fn is_in_file(&self, bytes: &[u8]) -> bool {
+        !self.find_whole(bytes, true).is_empty()
+    }
+
     fn find_whole(&self, text: &[u8], with_passwords: bool) -> Vec<Range<usize>> {
         let Some(patterns) = &self.patterns else {
             return Vec::new();

@@ -2,24 +2,33 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use meson_artifacts::Links;
+use meson_protocol::files::open_file;
 use nix::sys::statvfs::statvfs;
 
 use super::changes::{self, Change, Changes};
 use super::written::{self, Files, Kind, Roots};
-use super::{FEW_ENTRIES, Workdir, failure, list, placing};
+use super::{FEW_ENTRIES, Workdir, failure, list, placing, warn};
 use crate::attempt::masking::Masker;
 use crate::failure::TaskFailure;
+use crate::setup::secrets::Secrets;
 use crate::setup::storage::blocking;
 use crate::task::Attempt;
 use crate::task::retention::remove_old;
 
 /// A log grows by less than these bytes in a few seconds.
 const LOG_BYTES: u64 = 16 << 10;
+/// A text file up to this size is searched for secrets. A search of models and data would be slow.
+const SMALL_BYTES: u64 = 1 << 20;
+/// As for git, a file is a text if its first bytes have no zero.
+const HEAD_BYTES: u64 = 8000;
+/// A warning names this many files.
+const NAMED_FILES: usize = 8;
 
 /// How the directory differs from its start.
 #[derive(Default)]
@@ -30,6 +39,17 @@ struct Written {
     private: BTreeSet<PathBuf>,
     /// What later scripts must not get in its old form.
     gone: Changes,
+}
+
+/// Returns whether a small file is a text with a secret. Blocks the thread.
+fn is_text_with_secret(path: &Path, masker: &Masker) -> io::Result<bool> {
+    let (file, mut content) = (open_file(path)?, Vec::new());
+    (&file).take(HEAD_BYTES).read_to_end(&mut content)?;
+    if content.contains(&0) {
+        return Ok(false);
+    }
+    file.take(SMALL_BYTES).read_to_end(&mut content)?;
+    Ok(masker.is_in_file(&content))
 }
 
 impl Workdir {
@@ -53,10 +73,14 @@ impl Workdir {
         let is_wanted = |name: &Path| start.keep.iter().any(|it| name.starts_with(it));
         let mut private = written::private(&files);
         private.retain(|name| is_wanted(name) && !start.keep.iter().any(|it| it.starts_with(name)));
-        let is_kept =
-            |name: &Path| is_wanted(name) && !name.ancestors().any(|it| private.contains(it));
+        let has_secret = |name: &Path| self.with_secrets.get().is_some_and(|it| it.contains(name));
+        let is_kept = |name: &Path| {
+            is_wanted(name) && !has_secret(name) && !name.ancestors().any(|it| private.contains(it))
+        };
         let (kept, others): (Files, Files) = files.into_iter().partition(|it| is_kept(&it.0));
-        let withheld = others.keys().filter(|it| start.files.contains_key(*it));
+        let withheld = others
+            .keys()
+            .filter(|it| start.files.contains_key(*it) || has_secret(it));
         gone.extend(withheld.map(|it| (it.clone(), Change::Withheld)));
         let has_kept = |folder: &&PathBuf| {
             kept.keys()
@@ -159,12 +183,53 @@ impl Workdir {
                 .any(|it| it.kind == Kind::File))
     }
 
+    /// Finds the small text files with a secret that `keep` does not name themselves, and lists them in the run.
+    async fn withhold_secrets(
+        &self,
+        attempt: &Attempt<'_>,
+        secrets: &Secrets,
+    ) -> Result<(), TaskFailure> {
+        let Some(start) = self.start.get().filter(|_| !secrets.variables().is_empty()) else {
+            return Ok(());
+        };
+        let (mut files, masker) = (self.written(attempt).await?.kept, secrets.masker());
+        files.retain(|name, file| {
+            file.kind == Kind::File && file.bytes <= SMALL_BYTES && !start.keep.contains(name)
+        });
+        let found = blocking(move || {
+            let mut found = BTreeSet::new();
+            for (name, file) in files {
+                if is_text_with_secret(&file.path, &masker)? {
+                    found.insert(name);
+                }
+            }
+            Ok(found)
+        });
+        let found = found.await?.map_err(failure)?;
+        if !found.is_empty() {
+            let names = found.iter().take(NAMED_FILES);
+            let mut names = Vec::from_iter(names.map(|it| it.display().to_string()));
+            if found.len() > NAMED_FILES {
+                names.push(format!("and {} more", found.len() - NAMED_FILES));
+            }
+            let text = format!(
+                "has written a secret to files, which are not kept: {}; leave the secret out, or name the file itself in `keep` (--keep)",
+                names.join(", ")
+            );
+            self.with_secrets.get_or_init(|| found);
+            warn(attempt, &text, secrets).await;
+        }
+        Ok(())
+    }
+
     /// Returns a new folder with the files to keep. All processes of the step must have ended.
     pub(in crate::task) async fn gather(
         &self,
         attempt: &Attempt<'_>,
-        masker: &Masker,
+        secrets: &Secrets,
     ) -> Result<PathBuf, TaskFailure> {
+        Box::pin(self.withhold_secrets(attempt, secrets)).await?;
+        let masker = secrets.masker();
         let Written {
             kept,
             private,

@@ -13,6 +13,7 @@ mod placing;
 mod settings;
 mod written;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -60,6 +61,8 @@ pub(super) struct Workdir {
     surroundings: OnceLock<Surroundings>,
     /// The path of the checkpoint's folder in the directory, if the step has chosen one.
     pub(super) checkpoint: OnceLock<PathBuf>,
+    /// The names of the written files that are not kept, because they have a secret.
+    with_secrets: OnceLock<BTreeSet<PathBuf>>,
     /// The files and folders that are in the store.
     stored: Mutex<Vec<PathBuf>>,
 }
