@@ -21,7 +21,7 @@ const CONFIG: &str = r#"
     cluster = { listen = "127.0.0.1:0", certificates = "coordinators", member = [{ id = 1, addr = "127.0.0.1:9" }] }
 "#;
 const JOBS: &str = "monitor the cluster; compare settings; follow addresses; identify the store; \
-    erase replicas; grant repairs; change the shape of the cluster; merge logs; \
+    erase replicas; grant repairs; change the shape of the cluster; migrate old data; merge logs; \
     mark incomplete logs; delete old data; free replaced checkpoints; close former ids; follow signals (0); \
     register artifacts; trace runs (0); run schedules, triggers and limits (0); stream events (0); verify data; \
     open new groups; check the store; claim stores; send traces; record first data; follow members; renew certificates; \

@@ -55,7 +55,15 @@ fn configurations_load() {
         return;
     }
     for file in with_ending(&recorded("config"), "toml") {
-        let printed = load(&file);
+        let mut printed = load(&file);
+        // The shipped files are for other users than root. They tell root to name the user of the steps.
+        if printed.contains("pool.user: it is missing") {
+            let config = std::fs::read_to_string(&file).unwrap();
+            let copy = tempfile::NamedTempFile::new().unwrap();
+            let config = config.replace("\n[[pool]]", "\n[[pool]]\nuser = \"nobody\"");
+            std::fs::write(&copy, config).unwrap();
+            printed = load(copy.path());
+        }
         assert!(
             printed.contains("missing-backup"),
             "{}: {printed}",

@@ -193,6 +193,9 @@ fn comparison_finds_lost_fields_and_new_demands() {
     let stricter = changed("SubmitRun/required", json!(["definition", "force"]));
     assert_eq!(
         stricter.new_demands(&released),
-        ["POST /v1/runs body application/json.force"]
+        [
+            "POST /v1/runs body application/json.force",
+            "POST /v1/runs/{run}/verdicts body application/json.new_run.force"
+        ]
     );
 }

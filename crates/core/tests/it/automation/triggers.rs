@@ -116,8 +116,10 @@ fn long_chain_of_triggers_ends_with_a_problem() {
     let mut shard = Shard::new();
     shard.deploy("next", "", after_train());
     shard.announce(trained(), "", Some(MAX_DEPTH - 1));
+    // The engine stores this one as a refused run. Its failure starts nothing.
     shard.announce(trained(), "", Some(MAX_DEPTH));
-    assert_eq!(shard.runs("next").len(), 1);
+    shard.announce(trained(), "", Some(MAX_DEPTH + 1));
+    assert_eq!(shard.runs("next").len(), 2);
     assert!(shard.workflow("next").problem.unwrap().contains("circle"));
 }
 
