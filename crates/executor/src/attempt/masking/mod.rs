@@ -2,7 +2,7 @@
 //!
 //! | what is found | where |
 //! |---|---|
-//! | a value, in all its [`forms`] | everywhere. It fails an output |
+//! | a value, in all its [`forms()`] | everywhere. It fails an output |
 //! | a password within a value, like that of an address | in files, logs and errors |
 //! | any long part of these | in logs and errors. It can be harmless, like the name of a host |
 //!
