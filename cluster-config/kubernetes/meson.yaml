@@ -130,7 +130,7 @@ spec:
     metadata:
       labels: { app: meson }
       # A new configuration replaces the Pods.
-      annotations: { checksum/config: "d068d3e3fc4c127848440b3b74188d7fa4b5313400deb91a309d7bd1d559308f" }
+      annotations: { checksum/config: "18e24130cfd6cd3118e418fab4f3bdb8ad9674ef9c84009cd685e311a7bb9e1b" }
     spec:
       serviceAccountName: meson
       terminationGracePeriodSeconds: 60
