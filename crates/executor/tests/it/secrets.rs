@@ -103,7 +103,7 @@ async fn an_output_with_a_secret_fails_the_step() {
 #[tokio::test]
 async fn a_part_of_a_secret_is_hidden_but_fails_no_output() {
     let agent = Agent::start().await;
-    let command = "part=${PASSWORD%t}; echo $part; echo hunter2%2Dis%2dsecret; echo part=$part >> $MESON_OUTPUT";
+    let command = "part=${PASSWORD%t}; echo $part; echo hunter2%2Dis%2dsecret; echo part=\\\"$part\\\" >> $MESON_OUTPUT";
     let (coordinator, mut payload) = attempt("r-1.a.1", command).await;
     payload.spec.outputs = vec!["part".to_owned()];
     let task = agent.launch(&payload);
