@@ -103,7 +103,7 @@ async fn crash_jobs() -> Result<()> {
     let health: HealthView = client.get(url("health")).send().await?.json().await?;
     let names = Vec::from_iter(health.jobs.iter().map(|it| it.name.as_str()));
     assert_eq!((health.ready, names.join("; ").as_str()), (false, JOBS));
-    assert_eq!(metrics.jobs_failed.get(), 26);
+    assert_eq!(metrics.jobs_failed.get(), 27);
     for name in names {
         assert!(health.problems.iter().any(|it| it.contains(name)), "{name}");
         let line = format!("meson_job_crashes_total{{name={name:?}}} 6");
