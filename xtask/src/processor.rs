@@ -49,8 +49,9 @@ mod tests {
 
     #[test]
     fn time_of_a_grandchild_counts_only_in_the_inner_measurement() {
-        // The kernel ends the loop after one second of processor time.
-        let script = "(ulimit -c 0; ulimit -t 1; while :; do :; done); true";
+        // The loop ends after one second of processor time. `ulimit -t` counts ticks, and ends it early on a busy machine.
+        let script = "(while read -r _ _ _ _ _ _ _ _ _ _ _ _ _ user system _ </proc/self/stat; \
+                      [ $((user + system)) -lt 100 ]; do :; done); true";
         let busy = || wait(&mut Command::new("sh").args(["-c", script]).spawn()?);
         let ((status, inner), outer) = measure(|| measure(busy));
         assert!(status.unwrap().success());
