@@ -1,11 +1,10 @@
 #!/bin/bash
 # Usage: virtual.sh KERNEL COMMAND...
-# Runs a command in a virtual machine with control groups v2, without KVM or a network. KERNEL is a folder for `kernel.sh`.
+# Runs a command in a virtual machine with control groups v2, without KVM or a network. KERNEL is a folder from `kernel.sh`.
 # The guest reads the files of this machine over 9p, and keeps its changes in memory.
 set -euo pipefail
 kernel=$(realpath "$1")
 shift
-sh "$(dirname "$0")/kernel.sh" "$kernel"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -13,7 +12,7 @@ cp -r "$kernel/root" "$work"
 mkdir "$work"/bin "$work"/root/{host,changes,new}
 cp "$(command -v busybox)" "$work/root"
 # The guest is too slow to read the debug information.
-for name in mesond mesonctl meson-executor; do strip -o "$work/bin/$name" "$MESON_BIN/$name"; done
+for name in ${MESON_BIN:+mesond mesonctl meson-executor}; do strip -o "$work/bin/$name" "$MESON_BIN/$name"; done
 
 cat >"$work/root/init" <<END
 #!/busybox sh
@@ -22,7 +21,7 @@ set -e
 /busybox mount -t proc proc /proc
 /busybox --install -s /bin
 depmod
-modprobe -a virtio_pci 9pnet_virtio 9p overlay veth bridge tcp_diag || echo "assuming that the missing modules are built in"
+modprobe -a virtio_pci 9pnet_virtio 9p overlay veth bridge tcp_diag nfsd nfsv4 || echo "assuming that the missing modules are built in"
 mount -t 9p -o ro,trans=virtio,cache=loose,msize=512000 host /host
 mount -t tmpfs changes /changes
 mkdir /changes/upper /changes/work

@@ -60,6 +60,16 @@ impl Azurite {
         format!("http://{}/{ACCOUNT}", self.address)
     }
 
+    /// Returns the options of a store on this server.
+    pub fn options(&self) -> [(&'static str, String); 4] {
+        [
+            ("endpoint", self.endpoint()),
+            ("account_name", ACCOUNT.to_owned()),
+            ("account_key", KEY.to_owned()),
+            ("allow_http", "true".to_owned()),
+        ]
+    }
+
     /// Returns the table `[store]` of a coordinator.
     pub fn store(&self) -> String {
         format!(

@@ -3,7 +3,9 @@
 
 pub mod azurite;
 pub mod kubernetes;
+pub mod minio;
 pub mod needs;
+pub mod nfs;
 pub mod pool;
 pub mod provider;
 pub mod s3;

@@ -68,7 +68,7 @@ fn append(path: &Path, line: &str) -> io::Result<()> {
 }
 
 /// Returns the name of the running test, which is also the name of its thread.
-fn test_name() -> String {
+pub(crate) fn test_name() -> String {
     let thread = std::thread::current();
     thread.name().unwrap_or("a test").to_owned()
 }

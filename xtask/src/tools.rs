@@ -206,6 +206,26 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
         debian: &[],
         install: |_| from_conda("SeaweedFS", setup::seaweedfs()?).map(drop),
     },
+    Tool {
+        names: &["minio"],
+        debian: &[],
+        install: |_| {
+            let programs = setup::conda(setup::MINIO, &["minio-server=2025.01"], "minio")?;
+            from_conda("MinIO", programs).map(drop)
+        },
+    },
+    // A virtual machine, for NFS and for control groups v2.
+    Tool {
+        names: &["qemu"],
+        debian: &[
+            Need {
+                installed: || has("qemu-system-x86_64"),
+                packages: &["qemu-system-x86"],
+            },
+            BUSYBOX,
+        ],
+        install: |_| setup::kernel(),
+    },
 ];
 
 /// Not in [`FOR_TESTS`], because it compiles, and would wait for the main build.
@@ -311,6 +331,8 @@ impl Tools {
             ("MESON_KUBERNETES", programs(setup::KUBERNETES)),
             ("MESON_HELM", programs(setup::HELM)),
             ("MESON_SEAWEEDFS", programs(setup::SEAWEEDFS)),
+            ("MESON_MINIO", programs(setup::MINIO)),
+            ("MESON_KERNEL", setup::conda_folder(setup::KERNEL)),
         ];
         all.extend(self.ratings().map(|file| ("MESON_TEST_RATINGS", file)));
         all.retain(|(_, path)| path.exists());

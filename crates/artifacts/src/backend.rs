@@ -1,5 +1,7 @@
 //! The connection to an object store. Only this file, `clouds.rs`, `external.rs`, `proxy.rs`, `upload.rs` and `signing.rs`
 //! use the `object_store` crate.
+//!
+//! It hides the differences between stores. The tests in `tests/it/conformance` list them.
 
 use std::collections::HashMap;
 use std::fs::DirBuilder;
@@ -15,7 +17,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 
@@ -25,6 +27,7 @@ use crate::digest::Digest;
 use crate::error::{Error, blocking};
 use crate::gate::{self, Gate, ID_OBJECT, StoreId};
 use crate::locks::DigestLocks;
+use crate::nfs;
 
 /// For this time, an object of a bucket is not written again with equal content.
 pub(crate) const YOUNG_FOR: Duration = Duration::from_secs(3);
@@ -35,7 +38,23 @@ pub(crate) struct Object {
     /// The path below the prefix of the store.
     pub(crate) path: String,
     pub(crate) bytes: u64,
+    /// By the clock of the store. In a bucket, it has whole seconds.
     pub(crate) modified: SystemTime,
+}
+
+impl Object {
+    fn new(path: String, meta: &ObjectMeta, is_bucket: bool) -> Self {
+        // MinIO, Ceph and Google list milliseconds, but the header `Last-Modified` has none.
+        let fraction = match is_bucket {
+            true => meta.last_modified.timestamp_subsec_nanos(),
+            false => 0,
+        };
+        Self {
+            path,
+            bytes: meta.size,
+            modified: SystemTime::from(meta.last_modified) - Duration::new(0, fraction),
+        }
+    }
 }
 
 /// A store, and the prefix of all paths in it.
@@ -87,16 +106,34 @@ impl Connection {
         self.client.store().await
     }
 
+    /// Does the same for a request that must see what other machines have done in this folder of the store.
+    async fn fresh_store(&self, folder: &str) -> Result<&dyn ObjectStore, Error> {
+        let store = self.store().await?;
+        if let Some(root) = self.folder() {
+            let (root, folder) = (root.to_owned(), root.join(folder));
+            let refresh = move || {
+                nfs::refresh(&root, &folder);
+                Ok(())
+            };
+            blocking("open a folder", refresh).await?;
+        }
+        Ok(store)
+    }
+
+    fn folder(&self) -> Option<&FsPath> {
+        self.url.strip_prefix("file://").map(FsPath::new)
+    }
+
     async fn pass_gate(&self) -> Result<(), Error> {
         let refused = |problem: String| Error::Refused {
             url: self.url.to_string(),
             problem,
         };
         let expected = gate::pass(&self.gate).await.map_err(refused)?;
-        let (Some(expected), Some(folder)) = (expected, self.url.strip_prefix("file://")) else {
+        let (Some(expected), Some(folder)) = (expected, self.folder()) else {
             return Ok(());
         };
-        let file = FsPath::new(folder).join(ID_OBJECT);
+        let file = folder.join(ID_OBJECT);
         let read = blocking("identify a store", move || match std::fs::read(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             read => read.map(Some).map_err(Error::io("read", &file)),
@@ -179,6 +216,12 @@ impl Backend {
         self.connection.store().await
     }
 
+    /// Returns the store for a request that reads or deletes this object.
+    async fn store_with(&self, object: &str) -> Result<&dyn ObjectStore, Error> {
+        let (folder, _) = object.rsplit_once('/').unwrap_or_default();
+        self.connection.fresh_store(folder).await
+    }
+
     pub(crate) fn gate(&self) -> &watch::Sender<Gate> {
         &self.connection.gate
     }
@@ -206,7 +249,7 @@ impl Backend {
 
     /// Returns the folder of a `file://` store.
     pub(crate) fn folder(&self) -> Option<&FsPath> {
-        self.url.strip_prefix("file://").map(FsPath::new)
+        self.connection.folder()
     }
 
     /// Returns the URL of an object, for error messages.
@@ -246,30 +289,37 @@ impl Backend {
         self.confirm_write().await
     }
 
-    /// Writes an object unless it exists. Returns whether it was written.
+    /// Writes an object unless it exists. Returns whether it was written. A repeated request may find its own object.
     pub(crate) async fn create(&self, object: &str, bytes: Bytes) -> Result<bool, Error> {
         let options = PutOptions::from(PutMode::Create);
-        let payload = PutPayload::from_bytes(bytes);
-        match self
-            .store()
-            .await?
-            .put_opts(&self.path(object), payload, options)
-            .await
-        {
+        let (store, path) = (self.store().await?, self.path(object));
+        match store.put_opts(&path, bytes.into(), options).await {
             Ok(_) => self.confirm_write().await.map(|()| true),
-            Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+            Err(object_store::Error::AlreadyExists { source, .. }) => {
+                match self.head(object).await? {
+                    Some(_) => Ok(false),
+                    // S3 also reports a conflict with another request that is in progress, and may fail:
+                    // https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html
+                    None => Err(Error::Store {
+                        action: "write",
+                        object: object.to_owned(),
+                        store: self.url.clone(),
+                        source,
+                    }),
+                }
+            }
             Err(error) => Err(self.failed("write", object)(error)),
         }
     }
 
     pub(crate) async fn get(&self, object: &str) -> Result<Bytes, Error> {
-        let store = self.store().await?;
+        let store = self.store_with(object).await?;
         let get = async { store.get(&self.path(object)).await?.bytes().await };
         get.await.map_err(self.failed("read", object))
     }
 
     pub(crate) async fn get_range(&self, object: &str, range: Range<u64>) -> Result<Bytes, Error> {
-        self.store()
+        self.store_with(object)
             .await?
             .get_range(&self.path(object), range)
             .await
@@ -308,12 +358,17 @@ impl Backend {
 
     /// Returns `None` if the object does not exist.
     pub(crate) async fn head(&self, object: &str) -> Result<Option<Object>, Error> {
-        match self.store().await?.head(&self.path(object)).await {
-            Ok(meta) => Ok(Some(Object {
-                path: object.to_owned(),
-                bytes: meta.size,
-                modified: meta.last_modified.into(),
-            })),
+        match self
+            .store_with(object)
+            .await?
+            .head(&self.path(object))
+            .await
+        {
+            Ok(meta) => Ok(Some(Object::new(
+                object.to_owned(),
+                &meta,
+                self.folder().is_none(),
+            ))),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed("read the size or age of", object)(error)),
         }
@@ -331,7 +386,12 @@ impl Backend {
 
     /// Deletes an object. Succeeds if it does not exist.
     pub(crate) async fn delete(&self, object: &str) -> Result<(), Error> {
-        match self.store().await?.delete(&self.path(object)).await {
+        match self
+            .store_with(object)
+            .await?
+            .delete(&self.path(object))
+            .await
+        {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed("delete", object)(error)),
         }
@@ -345,14 +405,14 @@ impl Backend {
     ) -> BoxStream<'static, Result<Object, Error>> {
         let path = self.path(folder);
         let (connection, offset) = (self.connection.clone(), after.map(|it| self.path(it)));
+        let (opened, is_bucket) = (folder.to_owned(), self.folder().is_none());
         let listed = async move {
-            let store = connection
-                .store()
-                .await
-                .map_err(|error| object_store::Error::Generic {
+            let store = connection.fresh_store(&opened).await.map_err(|error| {
+                object_store::Error::Generic {
                     store: "folder",
                     source: Box::new(error),
-                })?;
+                }
+            })?;
             Ok::<_, object_store::Error>(match offset {
                 Some(offset) => store.list_with_offset(Some(&path), &offset),
                 None => store.list(Some(&path)),
@@ -362,21 +422,15 @@ impl Backend {
         let (prefix, after) = (self.prefix.clone(), after.unwrap_or_default().to_owned());
         let (folder, store) = (folder.to_owned(), self.url.clone());
         listed
-            .map_ok(move |meta| Object {
-                path: meta
-                    .location
-                    .prefix_match(&prefix)
-                    .map_or_else(String::new, |parts| {
-                        parts
-                            .map(|part| part.as_ref().to_owned())
-                            .collect::<Vec<_>>()
-                            .join("/")
-                    }),
-                bytes: meta.size,
-                modified: meta.last_modified.into(),
+            .map_ok(move |meta| {
+                let parts = meta.location.prefix_match(&prefix).into_iter().flatten();
+                let parts = Vec::from_iter(parts.map(|part| part.as_ref().to_owned()));
+                Object::new(parts.join("/"), &meta, is_bucket)
             })
             // A folder that is deleted during the listing has no path. Some stores ignore `after`.
-            .try_filter(move |object| std::future::ready(object.path > after))
+            .try_filter(move |object| {
+                std::future::ready(object.path > after && !nfs::is_deleted(&object.path))
+            })
             .filter_map(move |listed| {
                 std::future::ready(match listed {
                     Err(object_store::Error::NotFound { .. }) => None,

@@ -26,16 +26,19 @@ const FOLDER: &str = "deleting";
 pub(crate) const CHECKS_VALID_FOR: Duration = Duration::from_millis(500);
 /// A deletion stops if it could not renew its announcement for this time.
 const LEASE: Duration = Duration::from_secs(30);
+/// An announcement that has not changed for this time belongs to no deletion any more.
+pub const ABANDONED_AFTER: Duration = LEASE.saturating_mul(2);
 /// An upload fails after waiting this long, and its sender repeats the request.
 const WAIT_FOR: Duration = Duration::from_secs(20);
 
 /// Runs `work` while no new list can refer to one of these digests. After an error, `work` may have begun.
 pub(crate) async fn while_announced<T>(
     blobs: &BlobStore,
+    id: &str,
     digests: &BTreeSet<Digest>,
     work: impl Future<Output = T>,
 ) -> Result<T, Error> {
-    let object = &format!("{FOLDER}/{}", uuid::Uuid::new_v4().simple());
+    let object = &format!("{FOLDER}/{id}");
     let content = &Bytes::from_iter(digests.iter().flat_map(|it| *it.as_bytes()));
     // Returns the end of the new lease.
     let announce = |deadline: Instant| async move {
@@ -93,6 +96,14 @@ impl BlobStore {
             .await
     }
 
+    pub(crate) async fn is_announced(&self, id: &str) -> Result<bool, Error> {
+        Ok(self
+            .backend
+            .size(&format!("{FOLDER}/{id}"))
+            .await?
+            .is_some())
+    }
+
     /// Waits until no deletion concerns these digests.
     pub(crate) async fn await_deletions(&self, digests: &BTreeSet<Digest>) -> Result<(), Error> {
         let deadline = Instant::now() + WAIT_FOR;
@@ -118,14 +129,15 @@ impl BlobStore {
         Ok(())
     }
 
-    /// Removes the announcements of interrupted deletions. If there is any announcement, this takes a minute.
+    /// Removes the announcements of interrupted deletions. If there is any, this takes the time `after`.
+    /// While another collector may be at work, that must be [`ABANDONED_AFTER`].
     ///
     /// # Errors
     /// An error of the store.
-    pub async fn withdraw_abandoned(&self) -> Result<(), Error> {
+    pub async fn withdraw_abandoned(&self, after: Duration) -> Result<(), Error> {
         let found = self.announcements().await?;
         if !found.is_empty() {
-            sleep(2 * LEASE).await;
+            sleep(after).await;
         }
         for (object, at) in found {
             if self.backend.modified(&object).await? == Some(at) {

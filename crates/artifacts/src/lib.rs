@@ -20,7 +20,7 @@
 //! Imports point down this list: `collecting`, `bundle`; `project`; `regions`, `lost_logs`, `marker`, `reports`, `external`;
 //! `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
 //! `store`, `cutting`, `seal`; `upload`, `download`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
-//! `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`, `gate`; `digest`.
+//! `temporary`, `hashing`, `locks`, `nfs`, `proxy`; `error`, `config`, `gate`; `digest`.
 
 mod archive;
 mod areas;
@@ -45,6 +45,7 @@ mod locks;
 mod logs;
 mod lost_logs;
 mod marker;
+mod nfs;
 mod pieces;
 pub mod project;
 mod proxy;
@@ -67,6 +68,7 @@ pub use collecting::{
     Catalog, Collector, Fact, Freed, Holder, Replaced, Saver, Spill, Usage, usage,
 };
 pub use config::StoreConfig;
+pub use deleting::ABANDONED_AFTER;
 pub use digest::{Digest, ParseDigestError};
 pub use download::{BlobSource, fetch, unpack_download, verify_download};
 pub use error::Error;

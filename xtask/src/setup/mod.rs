@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 
 pub(crate) use self::docker::{Engine, docker, engine_answers, publisher_image, static_busybox};
-use crate::shell::{has, program, run, run_quietly, say, succeeds};
+use crate::shell::{has, program, root, run, run_quietly, say, succeeds};
 
 /// A program that the machine must have.
 #[derive(Clone, Copy)]
@@ -35,6 +35,8 @@ const VENV: Need = Need {
 pub(crate) const KUBERNETES: &str = "kubernetes-1.34";
 pub(crate) const HELM: &str = "helm-4.2";
 pub(crate) const SEAWEEDFS: &str = "seaweedfs-4.18";
+pub(crate) const KERNEL: &str = "kernel-with-nfs";
+pub(crate) const MINIO: &str = "minio-2025.01";
 
 /// Kubernetes itself, from conda-forge. Debian has only a client.
 const KUBERNETES_PACKAGES: [&str; 4] = [
@@ -70,14 +72,15 @@ pub(crate) fn is_ci() -> bool {
     std::env::var("CI").is_ok_and(|it| it == "true")
 }
 
+/// `apt-get` fails if another one runs.
+static APT: Mutex<()> = Mutex::new(());
+
 /// Installs missing programs from Debian packages.
 pub(crate) fn debian(needs: &[Need]) -> anyhow::Result<()> {
-    static APT: Mutex<()> = Mutex::new(());
     let missing: Vec<&Need> = needs.iter().filter(|need| !(need.installed)()).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    // `apt-get` fails if another one runs.
     let _turn = APT.lock().unwrap_or_else(PoisonError::into_inner);
     let names = Vec::from_iter(missing.iter().map(|need| need.packages[0])).join(", ");
     if !has("apt-get") {
@@ -221,6 +224,26 @@ pub(crate) fn kubernetes() -> anyhow::Result<Option<PathBuf>> {
 /// Installs an S3 server. Returns `None` if micromamba is missing.
 pub(crate) fn seaweedfs() -> anyhow::Result<Option<PathBuf>> {
     conda(SEAWEEDFS, &["seaweedfs=4.18"], "weed")
+}
+
+/// Unpacks a kernel for virtual machines in a folder that all clones share.
+pub(crate) fn kernel() -> anyhow::Result<()> {
+    let folder = conda_folder(KERNEL);
+    if folder.exists() {
+        return Ok(());
+    }
+    if !cfg!(target_arch = "x86_64") {
+        let problem = "cannot start a virtual machine: it needs programs for x86-64";
+        bail!(Unavailable(problem.to_owned()));
+    }
+    require_root("download a kernel", "run this command as root")?;
+    say(format!("unpacking a kernel in {}", folder.display()));
+    let _turn = APT.lock().unwrap_or_else(PoisonError::into_inner);
+    run_quietly(
+        program("sh")
+            .arg(root().join("tests/clusters/kernel.sh"))
+            .arg(folder),
+    )
 }
 
 /// Returns the folder of packages from conda-forge.

@@ -7,7 +7,7 @@ use anyhow::Context;
 
 use super::python;
 use crate::setup::{self, Need};
-use crate::shell::{cache, has, program, root, target};
+use crate::shell::{cache, program, root, target};
 use crate::tools::{Tool, Tools};
 
 /// Slurm's limits need its database, and the coordinators of the chart need DNS.
@@ -30,37 +30,20 @@ const SERVERS: [Need; 4] = [
     },
 ];
 
-const VIRTUAL_MACHINE: [Need; 2] = [
-    Need {
-        installed: || has("qemu-system-x86_64"),
-        packages: &["qemu-system-x86"],
-    },
-    Need {
-        installed: || setup::static_busybox().is_some(),
-        packages: &["busybox-static"],
-    },
-];
-
 /// Installs QEMU and Slurm, and returns the command for the tests with control groups v2.
 pub(super) fn cgroups() -> anyhow::Result<Command> {
     setup::require_root("test control groups", "run this command as root")?;
-    if !cfg!(target_arch = "x86_64") {
-        let problem = "cannot test control groups: the virtual machine needs programs for x86-64";
-        return Err(setup::Unavailable(problem.to_owned()).into());
-    }
     let mut tools = Tools::new()?;
-    let names = ["slurm", "ip"].into_iter();
+    let names = ["slurm", "ip", "qemu"].into_iter();
     names
         .filter_map(Tool::named)
         .try_for_each(|it| tools.install(it))?;
-    setup::debian(&VIRTUAL_MACHINE)?;
     let venv = cache()?.join("python-cgroups");
     setup::venv(&venv, &["pytest"])?;
     let mut pytest = program("bash");
-    // A kernel that was unpacked without the module for the devices of machines has another folder.
     pytest
         .arg("virtual.sh")
-        .arg(cache()?.join("kernel-with-veth"));
+        .arg(setup::conda_folder(setup::KERNEL));
     pytest.arg(target("debug").join("machines"));
     // The script puts its copies of the programs there.
     on_machine(

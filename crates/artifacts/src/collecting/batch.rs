@@ -8,6 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::labels::label_of;
 use super::survey::{Blob, StoredObject};
+use super::unfinished::Pieces;
 use super::{Collector, Fact, Freed};
 use crate::deleting::while_announced;
 use crate::digest::Digest;
@@ -36,6 +37,8 @@ enum Why {
     Old(SystemTime),
     /// The same, and its mark has expired. Its pieces stay until their own marks expire, because uploads skip them until then.
     Idle(SystemTime),
+    /// An interrupted deletion has removed its list.
+    Piece,
 }
 
 impl Garbage {
@@ -49,6 +52,21 @@ impl Garbage {
 
     pub(super) fn idle(blob: Blob, before: SystemTime) -> Self {
         Self::new(blob, Why::Idle(before))
+    }
+
+    /// Returns a piece that is garbage unless it was uploaded after its list.
+    pub(super) fn piece(digest: Digest, path: String, listed_at: SystemTime) -> Self {
+        let mut blob = Blob::new(digest);
+        blob.objects.push(StoredObject {
+            store: 0,
+            path,
+            bytes: 0,
+            modified: listed_at,
+            pieces: Vec::new(),
+            can_be_skipped: false,
+            is_young: false,
+        });
+        Self::new(blob, Why::Piece)
     }
 
     fn new(
@@ -126,9 +144,10 @@ impl<'a> Batch<'a> {
         let mut digests = BTreeSet::from_iter(garbage.iter().map(|it| it.digest));
         digests.extend(garbage.iter().flat_map(Garbage::pieces).map(|it| it.0));
         if !digests.is_empty() {
-            let work = Box::pin(collector.delete(&garbage, &digests));
+            let id = uuid::Uuid::new_v4().simple().to_string();
+            let work = Box::pin(collector.delete(&id, &garbage, &digests));
             self.freed +=
-                Box::pin(while_announced(&collector.store.blobs, &digests, work)).await??;
+                Box::pin(while_announced(&collector.store.blobs, &id, &digests, work)).await??;
         }
         // The collectors of the other copies need the mark. A blob that has stayed gets a new one.
         for it in garbage.iter().filter(|it| it.has_copy) {
@@ -156,8 +175,38 @@ impl Collector<'_> {
     }
 
     /// No new list can name one of the `digests` meanwhile.
-    async fn delete(self, garbage: &[Garbage], digests: &BTreeSet<Digest>) -> Result<Freed, Error> {
-        let mut needed = self.needed(garbage, digests).await?;
+    async fn delete(
+        self,
+        id: &str,
+        garbage: &[Garbage],
+        digests: &BTreeSet<Digest>,
+    ) -> Result<Freed, Error> {
+        let needed = self.needed(garbage, digests).await?;
+        let pieces = self.unneeded_pieces(garbage, &needed);
+        let work = Box::pin(self.delete_unneeded(garbage, needed));
+        self.store.blobs.with_note(id, &pieces, work).await
+    }
+
+    fn unneeded_pieces(self, garbage: &[Garbage], needed: &BTreeSet<Digest>) -> Pieces {
+        let mut pieces = Pieces::new();
+        for (piece, list) in garbage
+            .iter()
+            .flat_map(Garbage::pieces)
+            .filter(|it| !needed.contains(&it.0))
+        {
+            let area = BlobStore::parse(LISTS, &list.path).map_or("", |it| it.1);
+            let path = self.store.blobs.in_area(area).object(&piece);
+            let listed_at = pieces.entry(path).or_insert(list.modified);
+            *listed_at = list.modified.max(*listed_at);
+        }
+        pieces
+    }
+
+    async fn delete_unneeded(
+        self,
+        garbage: &[Garbage],
+        mut needed: BTreeSet<Digest>,
+    ) -> Result<Freed, Error> {
         let objects = garbage
             .iter()
             .flat_map(|blob| blob.objects.iter().map(move |it| (blob, it)));
@@ -178,18 +227,7 @@ impl Collector<'_> {
                 }
             }
         }
-        let mut pieces = BTreeMap::new();
-        for (piece, list) in garbage
-            .iter()
-            .flat_map(Garbage::pieces)
-            .filter(|it| !needed.contains(&it.0))
-        {
-            let area = BlobStore::parse(LISTS, &list.path).map_or("", |it| it.1);
-            let path = self.store.blobs.in_area(area).object(&piece);
-            let listed_at = pieces.entry(path).or_insert(list.modified);
-            *listed_at = list.modified.max(*listed_at);
-        }
-        for part in Vec::from_iter(pieces).chunks(PARALLEL) {
+        for part in Vec::from_iter(self.unneeded_pieces(garbage, &needed)).chunks(PARALLEL) {
             let deletions = Vec::from_iter(
                 part.iter()
                     .map(|(path, at)| self.store.blobs.delete_unchanged(path, *at)),

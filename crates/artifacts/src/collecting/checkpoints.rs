@@ -20,6 +20,11 @@ const PARALLEL: usize = 8;
 pub struct Replaced(BTreeMap<Digest, Vec<Label>>);
 
 impl Replaced {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns those that are in `earlier` too.
     #[must_use]
     pub fn also_in(&self, earlier: &Self) -> Self {
@@ -102,7 +107,7 @@ impl Collector<'_> {
     /// # Errors
     /// See [`Self::replaced`].
     pub async fn free_checkpoints(self, replaced: Replaced) -> Result<Freed, Error> {
-        if replaced.0.is_empty() {
+        if replaced.is_empty() {
             return Ok(Freed::default());
         }
         let (blobs, mut batch) = (&self.store.blobs, Batch::new(self));

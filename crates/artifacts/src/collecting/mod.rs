@@ -11,13 +11,14 @@
 //! label yet, it is younger than its active run, and it has not been idle for long.
 //!
 //! * `spill`: groups items by their digests on disk. `survey`: joins the objects with the references. `usage`: sums them up.
-//! * `labels`: which blobs are checkpoints. `checkpoints`: the replaced ones. `batch`: the deletion.
+//! * `labels`: which blobs are checkpoints. `checkpoints`: the replaced ones. `batch`: the deletion. `unfinished`: its interruption.
 
 mod batch;
 mod checkpoints;
 mod labels;
 mod spill;
 mod survey;
+mod unfinished;
 mod usage;
 
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Areas of the store.
 
 use futures::TryStreamExt;
-use meson_artifacts::{BlobStore, StoreConfig};
+use meson_artifacts::BlobStore;
 
 /// Stores a blob in several areas, and deletes it.
 pub(crate) async fn check(store: &BlobStore) {
@@ -36,11 +36,4 @@ pub(crate) async fn check(store: &BlobStore) {
     let later = newest + std::time::Duration::from_secs(1);
     assert!(crate::common::delete_unchanged(store, &digest, later).await);
     assert!(!finds("a", "b").await);
-}
-
-#[tokio::test]
-async fn blob_is_found_in_allowed_areas_and_deleted_in_all() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = StoreConfig::new(format!("file://{}", folder.path().display()));
-    check(&BlobStore::open(&config).unwrap()).await;
 }

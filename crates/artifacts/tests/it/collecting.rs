@@ -61,28 +61,27 @@ pub(crate) fn list_of(pieces: &[String]) -> (Digest, PieceList) {
     (Digest::of(pieces.concat().as_bytes()), list)
 }
 
-/// Stores one word as a blob, and several words as the pieces of one.
-async fn put(store: &BlobStore, words: &str) -> Digest {
+/// Stores one word as a blob, and several words as the pieces of one. It starts again after an error, as an executor does.
+pub(crate) async fn put(store: &BlobStore, words: &str) -> Digest {
     let pieces = Vec::from_iter(words.split(' ').map(str::to_owned));
-    for piece in &pieces {
-        if pieces.len() == 1
-            || store
-                .size(&Digest::of(piece.as_bytes()))
-                .await
-                .unwrap()
-                .is_none()
-        {
-            store.put_bytes(piece.clone().into()).await.unwrap();
+    let (digest, list) = list_of(&pieces);
+    if let [whole] = &pieces[..] {
+        return store.put_bytes(whole.clone().into()).await.unwrap().digest;
+    }
+    loop {
+        for (text, piece) in pieces.iter().zip(&list.content) {
+            if store.size(&piece.digest).await.unwrap().is_none() {
+                store.put_bytes(text.clone().into()).await.unwrap();
+            }
+        }
+        match store.put_list(&digest, list.encode()).await {
+            Ok(()) => return digest,
+            Err(error) => assert!(error.is_retryable(), "{error}"),
         }
     }
-    let (digest, list) = list_of(&pieces);
-    if pieces.len() > 1 {
-        store.put_list(&digest, list.encode()).await.unwrap();
-    }
-    digest
 }
 
-async fn save(store: &BlobStore, words: &str, task: &str, number: u32) -> Digest {
+pub(crate) async fn save(store: &BlobStore, words: &str, task: &str, number: u32) -> Digest {
     let (digest, task) = (put(store, words).await, task.to_owned());
     store
         .label_checkpoint(&digest, LARGE, Some(&Saver { task, number }))

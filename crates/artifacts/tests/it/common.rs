@@ -49,6 +49,17 @@ pub(crate) async fn upload(store: &BlobStore, path: &Path) -> Result<BlobRef, Er
     Ok(pending.blob())
 }
 
+/// Returns `None` if NFS has deleted a folder during a request. Meson repeats such a request. Any other error fails the test.
+pub(crate) fn unless_stale<T>(result: Result<T, Error>) -> Option<T> {
+    match result {
+        Err(error) if format!("{error:?}").contains("StaleNetworkFileHandle") => {
+            assert!(error.is_retryable(), "{error}");
+            None
+        }
+        result => Some(result.unwrap()),
+    }
+}
+
 /// Reads a blob without verifying it.
 pub(crate) async fn read(store: &BlobStore, digest: &Digest) -> Result<Vec<u8>, Error> {
     let blocks: Vec<Bytes> = store.stream(digest, 0..u64::MAX).try_collect().await?;

@@ -136,11 +136,6 @@ pub(crate) async fn suite(store: &BlobStore) {
 }
 
 #[tokio::test]
-async fn a_log_in_a_folder_reads_as_written() {
-    suite(&fixture().store).await;
-}
-
-#[tokio::test]
 async fn compaction_limits_the_size_of_segments() {
     let logs = LogStore::new(&fixture().store);
     let out = key("train", "stdout");

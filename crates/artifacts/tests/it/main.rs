@@ -1,4 +1,4 @@
-//! Tests of the public API with a store in a folder, and with one on an S3 server.
+//! Tests of the public API with a store in a folder. Those in `conformance` run on each kind of store.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -9,6 +9,7 @@ mod bundles;
 mod cache;
 mod collecting;
 mod common;
+mod conformance;
 mod logs;
 mod pieces;
 mod races;

@@ -25,6 +25,8 @@ const PROMOTED_FOR: Duration = Duration::from_secs(5);
 
 struct World {
     stores: Stores,
+    /// The same stores on the machine of the collectors.
+    collected: Stores,
     folder: TempDir,
     /// The references of each shard, by the name of their holder.
     shards: Mutex<[BTreeMap<String, Digest>; SHARDS]>,
@@ -213,7 +215,10 @@ impl World {
         while self.goes_on() {
             number += 1;
             let content = [format!("output {number} of step {name}")];
-            let file = store.file_of(&self.upload(store, &content).await).unwrap();
+            // The objects of a bucket cannot be given an age.
+            let Some(file) = store.file_of(&self.upload(store, &content).await) else {
+                return;
+            };
             std::fs::File::open(file)
                 .unwrap()
                 .set_modified(SystemTime::UNIX_EPOCH)
@@ -227,10 +232,10 @@ impl World {
     }
 
     /// Runs the collector of a store. Its leader is lost at random moments, also in the middle of a deletion.
-    async fn collect(&self, store: &Store) {
+    async fn collect(&self, store: &Store, slowness: u64) {
         let collector = Collector {
             store,
-            stores: &self.stores,
+            stores: &self.collected,
             catalog: self,
             scratch: self.folder.path(),
         };
@@ -248,14 +253,22 @@ impl World {
                         .0),
                 }
             };
-            match timeout(Duration::from_millis(1_000 + self.below(4_000)), work).await {
+            match timeout(
+                Duration::from_millis(slowness * (1_000 + self.below(4_000))),
+                work,
+            )
+            .await
+            {
                 Ok(freed) => drop(self.freed.fetch_add(freed.unwrap().objects, Relaxed)),
                 // The next leader withdraws its announcement, once its requests have arrived.
                 Err(_) => {
                     sleep(Duration::from_secs(1)).await;
-                    let folder = self.folder.path().join(&store.region).join("deleting");
-                    let files = folder.read_dir().into_iter().flatten().flatten();
-                    files.for_each(|it| drop(std::fs::remove_file(it.path())));
+                    store
+                        .blobs
+                        .withdraw_abandoned(Duration::ZERO)
+                        .await
+                        .unwrap();
+                    collector.finish_interrupted().await.unwrap();
                 }
             }
         }
@@ -265,9 +278,17 @@ impl World {
 #[tokio::test]
 async fn no_file_with_a_reference_is_ever_lost() {
     let folder = TempDir::new().unwrap();
+    let stores = [two_stores(&folder), two_stores(&folder)];
+    race(stores, amount(400, 8_000), 1).await;
+}
+
+/// Runs until the collectors have freed this number of objects. Uploads and collectors each have their own machine.
+/// With a `slowness` above 1, there are fewer uploads, and the leaders last longer.
+pub(crate) async fn race([stores, collected]: [Stores; 2], objects: u64, slowness: u64) {
     let world = &World {
-        stores: two_stores(&folder),
-        folder,
+        stores,
+        collected,
+        folder: TempDir::new().unwrap(),
         shards: Mutex::default(),
         moving: Mutex::default(),
         released: Mutex::default(),
@@ -277,18 +298,24 @@ async fn no_file_with_a_reference_is_ever_lost() {
         is_over: AtomicBool::new(false),
     };
     let end = async {
-        let deadline = Instant::now() + meson_tests::DEADLINE * amount(1, 10);
-        while world.freed.load(Relaxed) < amount(400, 8_000) {
+        let deadline = Instant::now() + meson_tests::DEADLINE * objects.div_ceil(800) as u32;
+        while world.freed.load(Relaxed) < objects {
             assert!(Instant::now() < deadline, "the collectors free too little");
             sleep(Duration::from_millis(100)).await;
         }
         world.is_over.store(true, Relaxed);
     };
     tokio::join!(
-        join_all((0..16).map(|it| world.train(it))),
-        join_all((0..4).map(|it| world.upload_again(it))),
-        join_all((0..12).map(|it| world.reuse_pieces(it))),
-        join_all(world.stores.all().iter().map(|it| world.collect(it))),
+        join_all((0..16 / slowness).map(|it| world.train(it))),
+        join_all((0..4 / slowness).map(|it| world.upload_again(it))),
+        join_all((0..12 / slowness).map(|it| world.reuse_pieces(it))),
+        join_all(
+            world
+                .collected
+                .all()
+                .iter()
+                .map(|it| world.collect(it, slowness))
+        ),
         end
     );
 }

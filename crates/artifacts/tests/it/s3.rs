@@ -9,7 +9,6 @@ use meson_tests::s3::S3;
 use tempfile::TempDir;
 
 use crate::common::{model_folder, noise, read, tree, upload};
-use crate::logs;
 
 fn store(server: &S3) -> BlobStore {
     let mut config = StoreConfig::new("s3://meson/test");
@@ -39,7 +38,6 @@ async fn blobs_in_s3_are_restored() {
         assert!(fs::read(&back).unwrap() == content, "{bytes} bytes");
     }
     signed_requests_need_no_credentials(&store).await;
-    crate::areas::check(&store).await;
     crate::pieces::check(&store.in_area("pieces")).await;
     let small = store.put_bytes(noise(100, 1)).await.unwrap();
     assert_eq!(read(&store, &small.digest).await.unwrap(), noise(100, 1));
@@ -88,12 +86,6 @@ async fn signed_requests_need_no_credentials(store: &BlobStore) {
     let answer = answer.unwrap();
     assert_eq!(answer.status(), 206);
     assert_eq!(answer.bytes().await.unwrap(), content[5..10]);
-}
-
-#[tokio::test]
-async fn a_log_in_s3_reads_as_written() {
-    let Some(server) = S3::start() else { return };
-    logs::suite(&store(&server)).await;
 }
 
 /// Includes TLS, because a client without a TLS provider would panic. Paused time shortens the waits between retries.

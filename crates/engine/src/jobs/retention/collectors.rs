@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::future::{join_all, join3};
-use meson_artifacts::{Collector, Replaced, Store, Stores};
+use meson_artifacts::{ABANDONED_AFTER, Collector, Replaced, Store, Stores};
 use meson_consensus::{Shard, ShardId};
 use meson_core::definition::Replication;
 use meson_core::ids::TaskId;
@@ -38,7 +38,7 @@ pub(super) async fn run((node, stores): (Node, Stores)) {
             Box::pin(keeper.free_checkpoints()),
             Box::pin(keeper.free_blobs()),
         );
-        join3(checkpoints, blobs, keeper.withdraw_abandoned()).await
+        join3(checkpoints, blobs, Box::pin(keeper.recover())).await
     };
     join_all(Vec::from_iter(stores.all().iter().map(serve))).await;
 }
@@ -79,14 +79,28 @@ impl<'a> Keeper<'a> {
         }
     }
 
-    async fn withdraw_abandoned(self) {
+    /// Cleans up after deletions that were interrupted.
+    async fn recover(self) {
         loop {
             sleep(WITHDRAW_EVERY).await;
             if self.led_shard().is_some() {
-                // The health check reports a store that fails.
-                let _ = self.store.blobs.withdraw_abandoned().await;
+                // The health check reports a store or a shard that fails.
+                let _ = self.store.blobs.withdraw_abandoned(ABANDONED_AFTER).await;
+                let _ = self.finish_interrupted().await;
             }
         }
+    }
+
+    async fn finish_interrupted(self) -> Result<(), EngineError> {
+        if is_own(self.node, self.stores, self.store).await? {
+            let catalog = Shards::all(self.node);
+            let freed = self
+                .collector(&catalog, &catalog.scratch())
+                .finish_interrupted()
+                .await;
+            report(self.node, "unused data freed", freed.map_err(failed)?);
+        }
+        Ok(())
     }
 
     async fn free_blobs(self) {
