@@ -5,7 +5,7 @@ use std::process::Command;
 
 use meson_launcher::machines::{Plan, SparkOptions};
 use meson_tests::kubernetes::Spark;
-use meson_tests::{DEADLINE, Dev, find_step, root, wait_for};
+use meson_tests::{DEADLINE, Dev, amount, find_step, root, wait_for};
 use serde_json::Value;
 
 use super::{Apart, run, succeeds, until};
@@ -266,6 +266,67 @@ workflow(name = "lost", flow = double)"#;
         "{status}"
     );
     assert!(!apart.mesonctl("artifacts list 2>&1").contains("rows"));
+}
+
+/// Writes its artifact with the master, and in the way, that its arguments name.
+const OWN_MASTER: &str = r#"
+import os, sys
+from pyspark.sql import SparkSession
+
+master, way = sys.argv[1:]
+spark, target = SparkSession.builder.master(master).getOrCreate(), os.environ["MESON_ARTIFACT_ROWS"]
+rows = spark.range(1000, numPartitions=2)
+if way == "table":
+    rows.write.csv(f"file://{target}")
+elif way == "driver":
+    os.mkdir(target)
+    open(f"{target}/part-0", "w").write("".join(f"{it.id}\n" for it in rows.collect()))
+else:
+    rows.rdd.saveAsTextFile(f"file://{target}")
+"#;
+
+/// Returns a workflow that counts the rows of [`OWN_MASTER`]. `more` has further arguments of the step.
+fn own_master(master: &str, way: &str, more: &str) -> String {
+    format!(
+        r#"write = spark(app = "own.py", args = [{master:?}, {way:?}], produces = artifact("rows"), cache = True, resources = {{"mem": "1g"}}, {more})
+count = command(run = "cat $MESON_INPUT_ROWS/part-* | wc -l", inputs = {{"rows": write.rows}})
+workflow(name = "own", flow = write >> count)"#
+    )
+}
+
+#[test]
+fn master_in_the_code_gives_all_rows_or_a_failure() {
+    const MASTER: &str = meson_launcher::machines::Spark::MASTER;
+    let Some(apart) = Apart::with_spark(Plan::default(), true, false) else {
+        return;
+    };
+    apart.write("own.py", OWN_MASTER);
+    let has_all_rows = |workflow: String| {
+        let id = apart.submit(&workflow);
+        apart.ends(&id, "succeeded");
+        assert_eq!(apart.mesonctl(&format!("logs {id} count")), "1000");
+    };
+    // With this master, the folder of the step is not in the shared folder.
+    let local = "master = 'local'";
+    let error = apart.fails(&own_master(MASTER, "table", local));
+    assert!(
+        error.contains("0 of 2 files") && error.contains("pass it as `master`"),
+        "{error}"
+    );
+    // The site has the events, so nothing counts the files.
+    let of_site = format!(
+        "{local}, conf = {{'spark.eventLog.enabled': 'true', 'spark.eventLog.dir': '/tmp', 'spark.metrics.namespace': 'shop'}}"
+    );
+    has_all_rows(own_master("local", "rdd", &of_site));
+    let cluster = "master = 'yarn', conf = {'spark.submit.deployMode': 'cluster'}";
+    let error = apart.fails(&own_master("yarn", "table", cluster));
+    assert!(error.contains("cannot follow or end a driver"), "{error}");
+    if amount(false, true) {
+        has_all_rows(own_master(MASTER, "table", ""));
+        has_all_rows(own_master(MASTER, "driver", local));
+        let error = apart.fails(&own_master(MASTER, "rdd", &of_site));
+        assert!(error.contains("files of rows are lost"), "{error}");
+    }
 }
 
 #[test]

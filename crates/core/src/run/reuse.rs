@@ -56,6 +56,14 @@ pub(super) fn content_of(value: &Value) -> Value {
     }
 }
 
+/// Returns the parts that separate the results of a step from those of releases with a fault.
+fn first_parts(step: &Step) -> BTreeMap<String, String> {
+    // Release 0.6 has not checked the files of a job with a master in its code, so they may lack rows.
+    let has_files = !(step.produces.is_empty() && step.outputs.is_empty());
+    let is_spark = matches!(step.kind, StepKind::Spark { .. }) && has_files;
+    BTreeMap::from_iter(is_spark.then(|| ("the check of Spark's files".to_owned(), "1".to_owned())))
+}
+
 impl Resolver<'_> {
     pub(super) fn result_key(&self, step: &Step) -> Result<Option<ResultKey>, EvalError> {
         let Some(header) = self.scope.header() else {
@@ -72,7 +80,7 @@ impl Resolver<'_> {
         let artifacts = self.produced_artifacts(step)?;
         Ok(Some(ResultKey {
             series: digest(&(step.owner_or(&header.owner), workflow, artifacts)),
-            parts: BTreeMap::new(),
+            parts: first_parts(step),
         }))
     }
 
@@ -108,7 +116,7 @@ impl Resolver<'_> {
             items,
             self.scope.rounds(),
         ));
-        let mut parts = BTreeMap::new();
+        let mut parts = first_parts(step);
         let mut add = |name: String, digest: String| parts.insert(name, digest);
         let counts_code = cache.version.is_none();
         let files = (cache.files.iter()).filter(|it| counts_code || !it.0.ends_with(".py"));

@@ -135,6 +135,22 @@ fn results_are_not_shared_between_owners() {
 }
 
 #[test]
+fn unchecked_files_of_spark_are_not_reused() {
+    let spark = |outputs: &[&str]| {
+        cached("fit").with(|step| {
+            step.kind =
+                serde_json::from_value(json!({"spark": {"app": "fit.py", "args": [], "conf": {}}}))
+                    .unwrap();
+            step.outputs = outputs.iter().map(|it| (*it).to_owned()).collect();
+        })
+    };
+    let part = "the check of Spark's files";
+    assert!(key_with(spark(&["rows"]), |_| {}).parts.contains_key(part));
+    // A repeat would only repeat the effects of this job.
+    assert!(!key_with(spark(&[]), |_| {}).parts.contains_key(part));
+}
+
+#[test]
 fn each_iteration_has_its_own_series() {
     let mut world = World::begin(each("x", numbers(2), cached("fit")).define());
     let series = |world: &World, path: u32| {

@@ -7,7 +7,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -53,7 +53,7 @@ pub(super) async fn run<'a>(
     let port = launch.submission.ui_port();
     let url = port.map(|port| progress::page(attempt.context.host(), port));
     attempt.events.started(Started { url }).await;
-    let mut application = Application {
+    let application = Application {
         attempt,
         secrets,
         launch,
@@ -93,22 +93,23 @@ fn exit(result: &RunResult) -> Option<Exit> {
 }
 
 impl Application<'_> {
-    async fn run(&mut self, supervisor: &mut Supervisor<'_>) -> Result<RunResult, TaskFailure> {
+    async fn run(&self, supervisor: &mut Supervisor<'_>) -> Result<RunResult, TaskFailure> {
         for warning in &self.launch.warnings {
             self.warn(warning).await;
         }
         let is_remote = self.launch.submission.has_remote_driver();
         let is_repeated = self.attempt.payload.spec.task.attempt.0 > 1;
-        let mut master = self.launch.standalone.clone();
+        let master = self.launch.standalone.clone();
         // For a remote driver, this also shows whether it can be followed.
         if let Some(asked) = master.clone().filter(|_| is_remote || is_repeated) {
             let (result, answer) = self.ask(asked.end(), supervisor).await?;
             match answer {
                 None => return Ok(result),
                 Some(Answer::Done) => {}
+                Some(Answer::Unsupported) if is_remote => return Err(self.launch.cannot_follow()),
                 Some(Answer::Unsupported) => {
-                    master = None;
-                    self.do_without_master().await;
+                    let note = "an application of an earlier attempt may still hold its workers";
+                    self.attempt.logs.stderr.note(note);
                 }
                 // Spark itself tries longer, and the earlier driver has ended with its attempt.
                 Some(Answer::Unreachable) if !is_remote => {}
@@ -118,7 +119,6 @@ impl Application<'_> {
         let Some(master) = master.filter(|_| is_remote) else {
             return self.submit(supervisor).await;
         };
-        self.launch.wait_for_driver(false);
         let mut result = self.submit(supervisor).await?;
         if exit(&result) == Some(Exit::Code(0)) {
             let answer;
@@ -143,22 +143,12 @@ impl Application<'_> {
         Ok(result)
     }
 
-    async fn do_without_master(&mut self) {
-        if !self.launch.submission.has_remote_driver() {
-            let note = "an application of an earlier attempt may still hold its workers";
-            return self.attempt.logs.stderr.note(note);
-        }
-        self.launch.wait_for_driver(true);
-        self.warn(&self.launch.cannot_follow()).await;
-    }
-
     async fn submit(&self, supervisor: &mut Supervisor<'_>) -> Result<RunResult, TaskFailure> {
         let program = self.launch.program();
         let result = self.process(&program, supervisor).await;
         let mut result = result.map_err(|error| not_started(&program, &error))?;
         let (submission, stderr) = (&self.launch.submission, end_of(&self.attempt.logs.stderr));
         let failure = match exit(&result) {
-            Some(Exit::Code(0)) if self.launch.waits_for_driver() => log::bad_state(&stderr).map(str::to_owned),
             Some(Exit::Code(0)) | None => None,
             Some(_) => log::has_no_master(&stderr).then(|| {
                 let master = submission.master.as_deref().unwrap_or_default();
@@ -325,29 +315,41 @@ impl Application<'_> {
             // An application may not use the metastore.
             self.warn(problem).await;
         }
-        let Some(events) = self.launch.events.clone() else {
+        let Some(records) = self.launch.records.clone() else {
             return Ok(());
         };
         let roots = [work, attempt.layout.artifacts()];
-        let found = blocking(move || written::check(&roots, &events, since)).await?;
-        attempt
-            .is_doubtful
-            .store(found.has_folders, Ordering::Relaxed);
-        let Some((folder, evidence)) = found.lost else {
-            return Ok(());
+        let found = blocking(move || written::check(&roots, &records, since)).await?;
+        let name = |folder: &Path| {
+            let inside = folder.strip_prefix(attempt.layout.root()).unwrap_or(folder);
+            PathBuf::from_iter(inside.components().skip(1))
+                .display()
+                .to_string()
         };
-        let inside = folder
-            .strip_prefix(attempt.layout.root())
-            .unwrap_or(&folder);
-        let name = PathBuf::from_iter(inside.components().skip(1));
+        let problem = match (found.lost, found.uncounted) {
+            (Some((folder, evidence)), _) => format!(
+                "files of {} are lost, because Spark's executors have written them on other machines: {evidence}",
+                name(&folder)
+            ),
+            (None, Some(folder)) if attempt.shared.is_none() => format!(
+                "cannot count the files of {}, which Spark's executors may have written on other machines",
+                name(&folder)
+            ),
+            (None, uncounted) => {
+                attempt
+                    .is_doubtful
+                    .store(uncounted.is_some(), Ordering::Relaxed);
+                return Ok(());
+            }
+        };
         let remedy = match attempt.shared {
-            Some(_) => "mount the shared folder on all workers",
-            None => SHARE_REMEDY,
+            Some(_) => "mount the shared folder on all workers".to_owned(),
+            None if submission.is_remote() => SHARE_REMEDY.to_owned(),
+            None => format!(
+                "the job names its master in its code, so also pass it as `master` to the step, and {SHARE_REMEDY}"
+            ),
         };
-        Err(TaskFailure::permanent(format!(
-            "files of {} are lost, because Spark's executors have written them on other machines: {evidence}; {remedy}",
-            name.display()
-        )))
+        Err(TaskFailure::permanent(format!("{problem}; {remedy}")))
     }
 
     async fn warn(&self, text: &str) {

@@ -31,8 +31,8 @@ const WAITS: &str = "spark.standalone.submit.waitAppCompletion";
 pub(super) struct Launch {
     pub(super) submission: Submission,
     pub(super) standalone: Option<Standalone>,
-    /// The folder for the driver's events. `None`: no file can be lost.
-    pub(super) events: Option<PathBuf>,
+    /// The folder for the driver's records. `None`: no file can be lost.
+    pub(super) records: Option<PathBuf>,
     pub(super) warnings: Vec<String>,
     home: PathBuf,
     library: PathBuf,
@@ -76,19 +76,32 @@ impl Launch {
         let mut launch = Self {
             submission,
             standalone: None,
-            events: None,
+            records: None,
             warnings: Vec::new(),
             home: home.unwrap_or_default(),
             library: settings.library(),
             program,
         };
         checked(launch.program().argv)?;
+        // No executor starts without the shared folder, but YARN only adds its library to the class path.
+        if attempt.shared.is_none() || launch.submission.master.as_deref() == Some("yarn") {
+            let records = launch.records.insert(scratch.join("records"));
+            written::record(&mut launch.submission, records).map_err(failed)?;
+        }
         if launch.submission.is_remote() {
             launch.add_warnings(attempt, artifacts);
             launch
                 .reach_workers(attempt, &scratch)
                 .await
                 .map_err(failed)?;
+            if launch.submission.has_remote_driver() {
+                launch
+                    .standalone
+                    .as_ref()
+                    .ok_or_else(|| launch.cannot_follow())?;
+                // Meson follows the driver itself.
+                launch.submission.set(WAITS, "false");
+            }
         }
         Ok(launch)
     }
@@ -100,10 +113,6 @@ impl Launch {
             // Spark does not send a file with this scheme.
             let url = url_of(&shared.library())?;
             submission.append("spark.jars", ',', &format!("local:{}", url.path()));
-        }
-        // YARN only adds such a library to the class path.
-        if attempt.shared.is_none() || submission.master.as_deref() == Some("yarn") {
-            written::record_events(submission, self.events.insert(scratch.join("events")))?;
         }
         let modules = Modules {
             work: attempt.layout.work(),
@@ -125,10 +134,9 @@ impl Launch {
     fn add_warnings(&mut self, attempt: &Attempt<'_>, artifacts: &LocalArtifacts) {
         let (spec, submission) = (&attempt.payload.spec, &self.submission);
         let master = submission.master.as_deref().unwrap_or_default();
-        let is_standalone = master.starts_with("spark://");
         let is_own_file = |app: &str| !app.contains(':') && Path::new(app).is_relative();
         // Other masters get the file from `spark-submit`.
-        let needs_app = is_standalone && submission.has_remote_driver();
+        let needs_app = submission.is_standalone() && submission.has_remote_driver();
         let has_local_files = !spec.produces.is_empty()
             || python::packages(spec).is_some()
             || artifacts
@@ -138,29 +146,17 @@ impl Launch {
             || (needs_app && submission.app().is_some_and(is_own_file));
         if has_local_files && attempt.shared.is_none() {
             self.warnings.push(format!(
-                "the workers of {master} may not see the files of this step, and their folders are not cached; {SHARE_REMEDY}"
+                "the workers of {master} may not see the files of this step; {SHARE_REMEDY}"
             ));
         }
-        if submission.has_remote_driver() && !is_standalone {
-            self.warnings.push(self.cannot_follow());
-        }
     }
 
-    pub(super) fn cannot_follow(&self) -> String {
-        format!(
-            "cannot follow a driver on {} in the deploy mode cluster, so the step may miss its failure, and cannot end it; \
-             use the deploy mode client",
+    /// Returns the failure for a remote driver that would outlive a cancel.
+    pub(super) fn cannot_follow(&self) -> TaskFailure {
+        TaskFailure::permanent(format!(
+            "cannot follow or end a driver on {} in the deploy mode cluster; set spark.submit.deployMode to client in `conf`",
             self.submission.master.as_deref().unwrap_or_default()
-        )
-    }
-
-    /// Sets whether `spark-submit` itself waits for a driver on a standalone master.
-    pub(super) fn wait_for_driver(&mut self, waits: bool) {
-        self.submission.set(WAITS, &waits.to_string());
-    }
-
-    pub(super) fn waits_for_driver(&self) -> bool {
-        self.submission.has_remote_driver() && self.submission.get(WAITS) == Some("true")
+        ))
     }
 
     pub(super) fn program(&self) -> Program {

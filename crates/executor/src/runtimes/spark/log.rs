@@ -86,13 +86,6 @@ pub fn worker_without_folder(log: &str) -> Option<String> {
     })
 }
 
-/// Returns the last state of a driver that `spark-submit` has printed, if it is no success.
-pub fn bad_state(stderr: &str) -> Option<&str> {
-    let mut lines = stderr.lines().rev();
-    let state = lines.find_map(|it| it.get(it.find("State of driver")?..))?;
-    (!state.contains("FINISHED")).then_some(state)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

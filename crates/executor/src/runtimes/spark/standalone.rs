@@ -80,7 +80,7 @@ impl Standalone {
         scratch: &Path,
     ) -> io::Result<Option<Self>> {
         let master = submission.master.clone();
-        let Some(master) = master.filter(|it| it.starts_with("spark://")) else {
+        let Some(master) = master.filter(|_| submission.is_standalone()) else {
             return Ok(None);
         };
         let properties = submission.properties.iter();

@@ -132,8 +132,8 @@ impl Submission {
 
     /// Adds Meson's defaults. `scratch` is a folder of the agent that is deleted with the attempt.
     pub fn add_defaults(&mut self, task: &str, ui_port: u16, scratch: &Path) {
-        if !self.is_remote() || self.is_query() {
-            // The site's mode is meant for its applications on its master.
+        if !self.is_standalone() || self.is_query() {
+            // The site's mode is meant for its applications on its master, and Meson follows drivers only on a standalone one.
             let mode = self.properties.entry(DEPLOY_MODE.to_owned());
             mode.or_insert_with(|| "client".to_owned());
         }
@@ -191,6 +191,13 @@ impl Submission {
     /// Returns whether the tasks may run on other machines.
     pub fn is_remote(&self) -> bool {
         self.master.as_deref().is_some_and(|it| !is_local(it))
+    }
+
+    /// Returns whether the master is Spark's own cluster manager.
+    pub fn is_standalone(&self) -> bool {
+        self.master
+            .as_deref()
+            .is_some_and(|it| it.starts_with("spark://"))
     }
 
     /// Returns whether the deploy mode is `cluster`.

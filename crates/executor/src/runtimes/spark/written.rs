@@ -2,6 +2,8 @@
 //!
 //! Spark does not notice them: its driver commits the parts that it sees, and adds `_SUCCESS`. The driver's event log has the
 //! number of files of each written table. For other folders, only the names of the parts are evidence.
+//!
+//! The code of a job can replace its master, so only the driver's own records show where the tasks have run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Metadata};
@@ -14,6 +16,10 @@ use serde::Deserialize;
 use super::submit::{Submission, url_of};
 
 const MARKER: &str = "_SUCCESS";
+/// The driver writes these folders instead, for a table of Delta Lake and for a stream.
+const COMMIT_LOGS: [&str; 2] = ["_delta_log", "_spark_metadata"];
+const EVENTS: &str = "events";
+const METRICS: &str = "metrics";
 /// The description of a plan that writes a table. Its path and further arguments follow.
 const WRITES: &str = "Execute InsertIntoHadoopFsRelationCommand file:";
 
@@ -32,25 +38,54 @@ pub(super) fn files_in(root: &Path) -> Vec<(PathBuf, Metadata)> {
     files
 }
 
-/// Makes the driver write its events to a new folder, unless the site or the step wants them elsewhere.
+/// Makes the driver write its events and its last metrics below `folder`. The events stay where the site or the step wants them.
 ///
 /// # Errors
 /// An error of the file system.
-pub fn record_events(submission: &mut Submission, folder: &Path) -> io::Result<()> {
-    if submission.get("spark.eventLog.enabled") == Some("true") || submission.has_remote_driver() {
+pub fn record(submission: &mut Submission, folder: &Path) -> io::Result<()> {
+    if submission.has_remote_driver() {
         return Ok(());
     }
-    fs::create_dir_all(folder)?;
-    let url = url_of(folder)?;
+    let (events, metrics) = (folder.join(EVENTS), folder.join(METRICS));
+    fs::create_dir_all(&events).and(fs::create_dir_all(&metrics))?;
+    // The sink also reports when the driver stops: https://spark.apache.org/docs/latest/monitoring.html#metrics
     for (name, value) in [
-        ("enabled", "true"),
-        ("dir", url.as_str()),
-        ("compress", "false"),
-        ("rolling.enabled", "false"),
+        ("class", "org.apache.spark.metrics.sink.CsvSink"),
+        ("directory", &metrics.display().to_string()),
+        ("period", "1"),
+        ("unit", "days"),
     ] {
-        submission.set(&format!("spark.eventLog.{name}"), value);
+        submission.set(
+            &format!("spark.metrics.conf.driver.sink.meson.{name}"),
+            value,
+        );
+    }
+    if submission.get("spark.eventLog.enabled") != Some("true") {
+        for (name, value) in [
+            ("enabled", "true"),
+            ("dir", url_of(&events)?.as_str()),
+            ("compress", "false"),
+            ("rolling.enabled", "false"),
+        ] {
+            submission.set(&format!("spark.eventLog.{name}"), value);
+        }
     }
     Ok(())
+}
+
+/// Returns whether the driver has run the tasks of all its applications itself. The names of its records begin with their ids.
+fn has_run_locally(records: &Path) -> bool {
+    let files = files_in(records);
+    let names = files.iter().filter_map(|it| it.0.file_name()?.to_str());
+    let names = BTreeSet::from_iter(names.filter(|it| !it.starts_with('.')));
+    let is_local = |name: &&str| {
+        // A site can replace the id in metrics. Only a local driver has those of an executor.
+        let namespace = name.split_once(".driver.").map(|it| it.0);
+        let own_executor =
+            namespace.map(|it| format!("{it}.driver.executor.threadpool.activeTasks.csv"));
+        name.starts_with("local-") || own_executor.is_some_and(|it| names.contains(&*it))
+    };
+    !names.is_empty() && names.iter().all(is_local)
 }
 
 #[derive(Debug, Deserialize)]
@@ -76,7 +111,7 @@ struct Metric {
     accumulator_id: u64,
 }
 
-/// The last write to a folder.
+/// The writes to a folder since it was last replaced.
 #[derive(Debug, Default)]
 struct Table {
     files: u64,
@@ -92,15 +127,19 @@ fn tables(events: impl Iterator<Item = String>) -> BTreeMap<PathBuf, Table> {
         while let Some(plan) = plans.pop() {
             plans.extend(plan.children);
             let arguments = plan.simple_string.strip_prefix(WRITES);
-            if let Some((path, _)) = arguments.and_then(|it| it.split_once(", ")) {
+            if let Some((path, rest)) = arguments.and_then(|it| it.split_once(", ")) {
+                let appends = rest.contains(", Append, ");
                 let metrics = plan.metrics.into_iter();
-                counters.extend(metrics.map(|it| (it.accumulator_id, (path.to_owned(), it.name))));
+                counters.extend(
+                    metrics.map(|it| (it.accumulator_id, (path.to_owned(), it.name, appends))),
+                );
             }
         }
         for (id, value) in event.accum_updates {
-            if let Some((path, name)) = counters.get(&id) {
+            if let Some((path, name, appends)) = counters.get(&id) {
                 let table = tables.entry(PathBuf::from(path)).or_default();
                 match name.as_str() {
+                    "number of written files" if *appends => table.files += value,
                     "number of written files" => table.files = value,
                     "written output" => table.bytes = value,
                     _ => {}
@@ -111,27 +150,29 @@ fn tables(events: impl Iterator<Item = String>) -> BTreeMap<PathBuf, Table> {
     tables
 }
 
-/// The folders that Spark has committed on the agent.
+/// The folders that Spark's executors on other machines have written for the agent.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Written {
-    pub has_folders: bool,
+    /// A folder whose files the driver has not counted.
+    pub uncounted: Option<PathBuf>,
     /// A folder that lacks files, with the evidence.
     pub lost: Option<(PathBuf, String)>,
 }
 
 /// Checks the folders below `roots` that were committed after `since`. Blocks the thread.
-pub fn check(roots: &[PathBuf], events: &Path, since: SystemTime) -> Written {
-    let logs = files_in(events).into_iter();
+pub fn check(roots: &[PathBuf], records: &Path, since: SystemTime) -> Written {
+    if has_run_locally(records) {
+        return Written::default();
+    }
+    let logs = files_in(&records.join(EVENTS)).into_iter();
     let logs = logs.filter_map(|(file, _)| File::open(file).ok());
     let tables = tables(logs.flat_map(|it| BufReader::new(it).lines().map_while(Result::ok)));
     let mut files = Vec::from_iter(roots.iter().flat_map(|it| files_in(it)));
     let is_new = |meta: &Metadata| meta.modified().is_ok_and(|it| it >= since);
     let sizes = BTreeSet::from_iter(files.iter().filter(|it| is_new(&it.1)).map(|it| it.1.len()));
     files.sort_by(|one, other| one.0.cmp(&other.0));
-    let marked = files
-        .iter()
-        .filter(|it| it.0.ends_with(MARKER) && is_new(&it.1));
-    let mut folders = BTreeSet::from_iter(marked.filter_map(|it| it.0.parent()));
+    let new = files.iter().filter(|it| is_new(&it.1));
+    let mut folders = BTreeSet::from_iter(new.filter_map(|it| committed_folder(&it.0)));
     let is_inside = |path: &&Path| path.is_dir() && roots.iter().any(|it| path.starts_with(it));
     folders.extend(tables.keys().map(PathBuf::as_path).filter(is_inside));
     let lost = folders.iter().find_map(|folder| {
@@ -143,14 +184,24 @@ pub fn check(roots: &[PathBuf], events: &Path, since: SystemTime) -> Written {
             Some(table) if table.files == 1 && sizes.contains(&table.bytes) => return None,
             Some(table) if table.files <= parts.len() as u64 => return None,
             Some(table) => format!("it has {} of {} files", parts.len(), table.files),
-            None if parts.is_empty() => format!("it has only {MARKER}"),
+            None if parts.is_empty() => "it has no file with data".to_owned(),
             None => format!("it lacks {}", first_gap(&parts)?),
         };
         Some((folder.to_path_buf(), evidence))
     });
+    let uncounted = folders.iter().find(|it| !tables.contains_key(**it));
     Written {
-        has_folders: !folders.is_empty(),
+        uncounted: uncounted.map(|it| it.to_path_buf()),
         lost,
+    }
+}
+
+/// Returns the folder whose commit this file marks.
+fn committed_folder(file: &Path) -> Option<&Path> {
+    let folder = file.parent()?;
+    match COMMIT_LOGS.iter().any(|it| folder.ends_with(it)) {
+        true => folder.parent(),
+        false => file.ends_with(MARKER).then_some(folder),
     }
 }
 
@@ -190,7 +241,7 @@ mod tests {
     /// Returns the evidence for a folder with these files. `table` has the files and bytes that the driver has counted.
     fn evidence(names: &[&str], table: Option<[u64; 2]>) -> Option<String> {
         let root = tempfile::tempdir().unwrap();
-        let (out, events) = (root.path().join("out"), root.path().join("events"));
+        let (out, events) = (root.path().join("out"), root.path().join("records/events"));
         for name in [MARKER, "._SUCCESS.crc"].iter().chain(names) {
             let file = out.join("my rows").join(name);
             fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -207,23 +258,59 @@ mod tests {
                 json!({"simpleString": "AdaptiveSparkPlan", "metrics": [], "children": [write]});
             let plan = json!({ "sparkPlanInfo": plan });
             let counts = json!({"accumUpdates": [[88, files], [89, bytes], [90, 7]]});
-            fs::create_dir(&events).unwrap();
+            fs::create_dir_all(&events).unwrap();
             fs::write(events.join("app"), format!("{plan}\n{counts}\n")).unwrap();
         }
-        let written = check(&[out], &events, SystemTime::UNIX_EPOCH);
-        assert!(written.has_folders);
+        let written = check(
+            &[out],
+            root.path().join("records").as_ref(),
+            SystemTime::UNIX_EPOCH,
+        );
+        assert_eq!(written.uncounted.is_some(), table.is_none());
         written.lost.map(|it| it.1)
     }
 
     #[test]
     fn lost_files_are_found() {
         for (names, table, expected) in [
-            (&[][..], None, "it has only _SUCCESS"),
+            (&[][..], None, "it has no file with data"),
             (&[], Some([1, 999]), "it has 0 of 1 files"),
             (&["a=1/part-0.csv"], Some([2, 999]), "it has 1 of 2 files"),
             (&["part-00000", "part-00002"], None, "it lacks part-00001"),
         ] {
             assert_eq!(evidence(names, table).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn only_the_records_of_a_local_driver_end_the_check() {
+        let own_executor = "metrics/shop.driver.executor.threadpool.activeTasks.csv";
+        for (records, is_local) in [
+            (&[][..], false),
+            (&["events/local-17", "events/.local-17.crc"], true),
+            (&["events/local-17", "events/app-2027-0001"], false),
+            (
+                &["metrics/local-17.driver.DAGScheduler.job.allJobs.csv"],
+                true,
+            ),
+            (&["metrics/shop.driver.DAGScheduler.job.allJobs.csv"], false),
+            (
+                &[
+                    "metrics/shop.driver.DAGScheduler.job.allJobs.csv",
+                    own_executor,
+                ],
+                true,
+            ),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let (out, folder) = (root.path().join("out"), root.path().join("records"));
+            let records = records.iter().map(|it| folder.join(it));
+            for file in records.chain([out.join("_delta_log/0.json")]) {
+                fs::create_dir_all(file.parent().unwrap()).unwrap();
+                fs::write(file, "").unwrap();
+            }
+            let written = check(std::slice::from_ref(&out), &folder, SystemTime::UNIX_EPOCH);
+            assert_eq!(written.uncounted, (!is_local).then_some(out));
         }
     }
 
