@@ -85,3 +85,76 @@ pub(crate) async fn check(cluster: &Cluster, to: ClusterVersion) -> Result<(), E
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use futures::future::BoxFuture;
+    use meson_consensus::{FrameStream, NetworkError};
+
+    use super::*;
+    use crate::cluster::wire::encode;
+    use crate::foundation::coordinators::{NoPeers, PeerLink, PeerTraffic};
+
+    /// Node 1 is down. Node 2 reports the fields that all releases have, for the release with this cluster version.
+    struct Peers(u32);
+
+    #[derive(serde::Serialize)]
+    enum OldAnswer {
+        State {
+            draining: bool,
+            leads: Vec<u16>,
+            version: String,
+            knows: u32,
+            clock: u64,
+        },
+    }
+
+    type Reply<'a, T> = BoxFuture<'a, Result<T, NetworkError>>;
+
+    impl Coordinators for Peers {
+        fn call(&self, to: NodeId, body: Bytes, bulk: bool, limit: Duration) -> Reply<'_, Bytes> {
+            if to.get() == 1 {
+                return NoPeers.call(to, body, bulk, limit);
+            }
+            let state = OldAnswer::State {
+                draining: false,
+                leads: Vec::new(),
+                version: format!("0.{}.0", self.0),
+                knows: self.0,
+                clock: 0,
+            };
+            Box::pin(async move { Ok(encode("a state", &state).unwrap()) })
+        }
+
+        fn open(&self, to: NodeId, opening: Bytes, limit: Duration) -> Reply<'_, FrameStream> {
+            NoPeers.open(to, opening, limit)
+        }
+
+        fn history(&self, of: NodeId, limit: Duration) -> Reply<'_, Bytes> {
+            NoPeers.history(of, limit)
+        }
+
+        fn links(&self) -> Vec<PeerLink> {
+            let link = |node| PeerLink {
+                node: NodeId::new(node),
+                round_trip: None,
+                problem: None,
+            };
+            [1, 2].map(link).into()
+        }
+
+        fn traffic(&self) -> Vec<PeerTraffic> {
+            Vec::new()
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_running_member_below_the_floor_stops_a_start() {
+        let refusal = refuse_old_members(&Peers(5)).await.unwrap_err().to_string();
+        assert!(refusal.contains("node 2 runs release 0.5.0"), "{refusal}");
+        refuse_old_members(&Peers(ClusterVersion::FLOOR.0))
+            .await
+            .unwrap();
+    }
+}

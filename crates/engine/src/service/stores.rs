@@ -132,7 +132,7 @@ impl Engine {
                 }
                 Ok(OnlyCopies { free, .. }) => (
                     format!("[{section}] has the only copy of {free} objects"),
-                    format!("retire the region with `mesonctl cluster apply`; below cluster version 5, stop using the pools of {region}, and run `mesond copy-store --config FILE --from {region} --to REGION`"),
+                    format!("retire the region with `mesonctl cluster apply`, or stop using the pools of {region}, and run `mesond copy-store --config FILE --from {region} --to REGION`"),
                 ),
                 Err(error) => (
                     format!("[{section}] may have the only copy of a file, and {error}"),

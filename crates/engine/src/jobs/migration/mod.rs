@@ -1,4 +1,4 @@
-//! Brings the shards of earlier releases up to date. The job ends when none needs it.
+//! Brings the shards of earlier releases up to date. The job ends when the replicas of this node show that none needs it.
 //!
 //! A leader of this release raises its own shard to the [floor](ClusterVersion::FLOOR). This job asks the other leaders.
 //!
