@@ -82,6 +82,44 @@ fn trial_and_mistyped_bucket_are_no_dead_end() {
     for expected in ["- eu-1b", "maxSkew: 1", "key: reserved", "role: writer"] {
         assert!(stored.contains(expected), "{expected}: {stored}");
     }
+
+    let spark = format!(r#"{values},pool=spark_account = "spark""#);
+    expect("upgrade", &spark, "set stepNamespace");
+    let guide = std::fs::read_to_string(root().join("docs/operations/kubernetes.md")).unwrap();
+    let (_, commands) = guide
+        .split_once("## Spark\n")
+        .unwrap()
+        .1
+        .split_once("```sh\n")
+        .unwrap();
+    run(commands.split("```").next().unwrap());
+    expect(
+        "upgrade",
+        &format!("{spark},stepNamespace=meson-steps"),
+        "STATUS: deployed",
+    );
+    let config = run("kubectl -n default get configmap/meson-config -o yaml");
+    assert!(config.contains(r#"namespace = "meson-steps""#), "{config}");
+    for (account, request, answer) in [
+        ("default:meson", "-n meson-steps create pods", "yes"),
+        (
+            "meson-steps:spark",
+            "-n default get secret/meson-secret",
+            "no",
+        ),
+        ("meson-steps:spark", "-n default create pods", "no"),
+        (
+            "meson-steps:spark",
+            "-n meson-steps create serviceaccounts --subresource token",
+            "no",
+        ),
+        ("meson-steps:spark", "-n meson-steps create pods", "yes"),
+    ] {
+        let output = run(&format!(
+            "kubectl auth can-i --as system:serviceaccount:{account} {request}"
+        ));
+        assert_eq!(output.trim(), answer, "{account} {request}");
+    }
 }
 
 const REGION_US: &str = "helm template chart -n ml -f regions.yaml --set region=us";

@@ -316,7 +316,8 @@ fn spark_starts_executors_in_pods() {
     for arguments in [
         "label namespace default pod-security.kubernetes.io/enforce=restricted",
         "create serviceaccount spark",
-        "create rolebinding spark --clusterrole=edit --serviceaccount=default:spark",
+        "create role spark --verb=get,list,watch,create,patch,delete,deletecollection --resource=pods,configmaps,services,persistentvolumeclaims",
+        "create rolebinding spark --role=spark --serviceaccount=default:spark",
     ] {
         cluster.kubectl(&arguments.split(' ').collect::<Vec<_>>());
     }

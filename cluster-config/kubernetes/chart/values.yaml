@@ -50,6 +50,9 @@ pool: |
   count = 10
   cpus = 3.5
   mem = "14g"
+# An existing namespace for the Pods of steps, with their own pull secrets and claims. Empty: that of the release. `spark_account`
+# needs another one, because an account that creates Pods can read all Secrets of its namespace.
+stepNamespace: ""
 # Additions to the Pods of steps.
 podTemplate: {}
 # Further sections of the configuration, like `[sign_on]`.

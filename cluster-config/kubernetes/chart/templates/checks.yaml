@@ -16,6 +16,12 @@
 {{- if not (has (toString .Values.running) (concat (list "all" "none" "<nil>") (seq $count | splitList " "))) }}
   {{- fail "running must be all, none, or the number of a Pod" }}
 {{- end }}
+{{- /* A release that has such an account must stay able to upgrade. Its health names the danger. */}}
+{{- $account := `(?m)^[^#\n]*\bspark_account["']?\s*=` }}
+{{- $present := dig "data" "cluster.toml" "" (lookup "v1" "ConfigMap" $namespace "meson-config") }}
+{{- if and (regexMatch $account (include "meson.settings" .)) (not .Values.stepNamespace) (not (regexMatch $account $present)) }}
+  {{- fail "with spark_account, a step could read the cluster's secret in this namespace; create another one for the steps and that account, and set stepNamespace" }}
+{{- end }}
 {{- with lookup "v1" "ConfigMap" $namespace "meson-config" }}
   {{- $founded := printf "cluster=%s,coordinators=%d,ownSecrets=%v,store.url=%s" $.Values.cluster $count $.Values.ownSecrets $.Values.store.url }}
   {{- if and $.Release.IsInstall .data.founded (ne .data.founded $founded) }}
@@ -31,6 +37,11 @@
   {{- range concat $own .Values.pullSecrets (list .Values.store.secret) | compact }}
     {{- if not (lookup "v1" "Secret" $namespace .) }}
       {{- fail (printf "the namespace %s has no Secret %s; create it first" $namespace .) }}
+    {{- end }}
+  {{- end }}
+  {{- range empty .Values.stepNamespace | ternary list .Values.pullSecrets }}
+    {{- if not (lookup "v1" "Secret" $.Values.stepNamespace .) }}
+      {{- fail (printf "the namespace %s has no Secret %s; create it first" $.Values.stepNamespace .) }}
     {{- end }}
   {{- end }}
 {{- end }}

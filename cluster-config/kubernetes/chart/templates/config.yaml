@@ -152,7 +152,7 @@ data:
     kubeconfig = "/only-in-region-{{ . }}"
     {{- end }}
     {{- end }}
-    namespace = {{ quote (first .).Release.Namespace }}
+    namespace = {{ $values.stepNamespace | default (first .).Release.Namespace | quote }}
     image = {{ required "set stepImage to an image with the programs of your steps, like python:3.13" $values.stepImage | quote }}
     executor.image = {{ quote $values.image }}
     pull_secrets = {{ toJson $values.pullSecrets }}
