@@ -233,7 +233,7 @@ class Meson(Engine):
             ("127.0.0.1:5050", f"127.0.0.1:{master}"),
             ("/var/lib/meson/store", str(self.folder / "store")),
             ("/usr/local/bin/meson-executor", str(self.programs / "meson-executor")),
-            ('user = "meson"', f'worker_life_s = 900\nuser = "{getpass.getuser()}"'),
+            ('user = "meson-step"', f'worker_life_s = 900\nuser = "{getpass.getuser()}"'),
         ]:
             config = config.replace(old, new)
         (self.folder / "store").mkdir()

@@ -258,6 +258,11 @@ impl Pool {
         );
     }
 
+    /// Restarts the coordinator, which must run as root, with these keys for the users of its steps.
+    pub fn restart_coordinator_with_users(&mut self, users: &str) {
+        self.restart_coordinator_replacing("user = \"root\"", users);
+    }
+
     fn restart_coordinator_replacing(&mut self, old: &str, new: &str) {
         self.kill("coordinator");
         let file = self.of_coordinator("node.toml");

@@ -9,7 +9,7 @@ use std::process::Command;
 use meson_launcher::Process;
 use meson_tests::pool::{AGENT_CPUS, Pool};
 use meson_tests::provider::curl;
-use meson_tests::{DEADLINE, wait_for};
+use meson_tests::{DEADLINE, needs, wait_for};
 use serde_json::{Value, json};
 
 /// All names and values of `finance` contain this.
@@ -81,8 +81,9 @@ impl Stream {
 }
 
 impl Site {
-    fn start() -> Self {
-        let pool = Pool::start_secure(1);
+    fn start() -> Option<Self> {
+        let mut pool = needs::as_root().then(|| Pool::start_secure(1))?;
+        pool.restart_coordinator_with_users("user = 'nobody'\nusers.finance = 'games'");
         std::fs::write(pool.path().join("classified.txt"), "classified numbers\n").unwrap();
         let site = Self {
             finance: token(&pool, "author", "finance"),
@@ -99,7 +100,7 @@ impl Site {
             200
         );
         site.mesonctl(&site.finance, &["deploy", &site.file(FINANCE)]);
-        site
+        Some(site)
     }
 
     fn file(&self, text: &str) -> String {
@@ -233,7 +234,7 @@ fn routes(document: &Value) -> Vec<(String, String)> {
 
 #[test]
 fn no_route_returns_the_data_of_a_private_owner() {
-    let site = Site::start();
+    let Some(site) = Site::start() else { return };
     let (finance, ml) = (&site.finance, &site.ml);
     let (earlier, _) = site.finish(finance, SHARED, "word=classified");
     site.mesonctl(ml, &["deploy", &site.file(SHARED)]);
@@ -423,7 +424,7 @@ fn no_route_returns_the_data_of_a_private_owner() {
 
 #[test]
 fn step_gets_no_file_of_a_private_owner_by_its_digest() {
-    let site = Site::start();
+    let Some(site) = Site::start() else { return };
     let (finance, ml) = (&site.finance, &site.ml);
     let run = site.start_finance();
     site.mesonctl(finance, &["cancel", &run]);

@@ -76,6 +76,6 @@ mod whose;
 mod workflows;
 
 pub use error::ApiError;
-pub use options::{AccessOptions, ApiOptions, LocalFolders, WebFile};
+pub use options::{AccessOptions, ApiOptions, LocalFolders, Separation, WebFile};
 pub use server::Api;
 pub use starting::Starting;

@@ -59,4 +59,15 @@ pub struct AccessOptions {
     pub audit: Option<PathBuf>,
     /// Providers of OpenID Connect.
     pub providers: Vec<ProviderOptions>,
+    /// The pools in which not all owners can be private.
+    pub separations: Vec<Separation>,
+}
+
+/// A pool in which some steps can read the files of other owners.
+#[derive(Debug, Clone)]
+pub struct Separation {
+    pub pool: String,
+    /// The owners whose files no step of another owner can read.
+    pub alone: Vec<String>,
+    pub remedy: String,
 }

@@ -8,7 +8,7 @@ use meson_protocol::api::{OwnerSettingsView, SetOwner};
 
 use crate::access::{Caller, Sight, forbidden};
 use crate::error::Refusal;
-use crate::options::ApiOptions;
+use crate::options::{ApiOptions, Separation};
 use crate::runs::empty;
 
 type Response = Result<HttpResponse, Refusal>;
@@ -62,6 +62,27 @@ pub(crate) async fn set(
             ),
             "write `tokens = true` in [http] of all coordinators",
         ));
+    }
+    let mut pools = state
+        .access
+        .separations
+        .iter()
+        .filter(|_| private == Some(true));
+    if let Some(Separation { pool, remedy, .. }) =
+        pools.find(|it| !it.alone.iter().any(|it| it == owner.as_str()))
+        && !state
+            .engine
+            .owners()
+            .await?
+            .0
+            .get(&*owner)
+            .is_some_and(|it| it.private)
+    {
+        let problem = format!(
+            "cannot make owner {:?} private: other steps in pool {pool} could read its files",
+            owner.as_str()
+        );
+        return Err(Refusal::bad_request(problem, remedy));
     }
     let change = OwnerChange {
         private,

@@ -156,7 +156,13 @@ impl Coordinator {
         options.warnings = [
             vec![certificates.warnings()],
             Vec::from_iter(store_problems.iter().map(store::Problems::subscribe)),
-            vec![warnings],
+            vec![
+                warnings,
+                watch::channel(Vec::from_iter(
+                    config.dangers().into_iter().map(|it| it.text),
+                ))
+                .1,
+            ],
         ]
         .concat();
         options.data = Some(data.clone());

@@ -2,10 +2,10 @@
 //!
 //! What a node has concluded about its data holds only for the folder that it has looked at.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, DirBuilder, File, Metadata};
 use std::future::poll_fn;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::task::Poll;
 use std::time::Duration;
@@ -44,7 +44,10 @@ pub(crate) struct DataFolder {
 impl DataFolder {
     /// Creates the folder if it is missing.
     pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
-        let handle = fs::create_dir_all(path)
+        // Steps of other users may run on this machine.
+        let private = || DirBuilder::new().recursive(true).mode(0o700).create(path);
+        let handle = fs::create_dir_all(path.parent().unwrap_or(path))
+            .and_then(|()| private())
             .and_then(|()| File::open(path))
             .with_context(|| format!("cannot create the data folder {}", path.display()))?;
         Ok(Self {

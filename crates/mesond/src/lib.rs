@@ -5,7 +5,7 @@
 //!
 //! * [`dev`]: a coordinator with an embedded Mesos master. [`agent`]: its Mesos agents, which are child
 //!   processes of the same program.
-//! * [`find_secrets`]: searches a backup for readable secrets.
+//! * [`find_secrets`]: searches a backup for readable secrets. [`submitter`]: submits Slurm jobs as a user of steps.
 //! * [`coordinator`]: creates, runs and stops a node. [`restore`]: creates the data of a new node from a
 //!   backup. [`check`]: tries a configuration. [`install`]: makes a coordinator of this machine.
 //! * [`recover`]: continues without a majority. [`takeover`]: prepares the store after a restore or a recovery.
@@ -48,6 +48,7 @@ mod reference;
 mod restore;
 mod standby;
 mod store;
+mod submitter;
 #[cfg(test)]
 mod supervision_tests;
 mod system;
@@ -94,6 +95,8 @@ enum Command {
         #[arg(long, hide = true)]
         same_stores: bool,
     },
+    /// Submit Slurm jobs as the user of this process, for a coordinator with another user on this machine.
+    Submitter(submitter::Options),
     /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
     Restore(restore::Options),
     /// Name the secrets that steps of release 0.5 have left readable in a backup. Prints no values.
@@ -166,6 +169,7 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
             )
         }
         Command::Install(options) => system::run(install::run(options)),
+        Command::Submitter(options) => system::run(submitter::run(options)),
         Command::Restore(options) => system::run(restore::run(options)),
         Command::FindSecrets(options) => find_secrets::run(&options),
         Command::Recover(options) => system::run(recover::run(options)),

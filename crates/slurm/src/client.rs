@@ -1,14 +1,10 @@
 //! Runs Slurm's commands.
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
+use std::path::PathBuf;
+use std::sync::Arc;
 
-use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::process::Command;
-use tokio::time::timeout;
-
+use crate::call::{Call, Ended, MAX_OUTPUT_BYTES, Runner, TIME_LIMIT};
 use crate::error::SlurmError;
 use crate::job::{Job, JobId};
 use crate::node::{Node, RESERVED};
@@ -16,11 +12,6 @@ use crate::partition::Partition;
 use crate::record::Record;
 use crate::submission::{JobUser, Submission, job_id};
 
-/// Longest time of a command. If the controller does not answer, commands end by themselves after ten seconds
-/// (`MessageTimeout`).
-const TIME_LIMIT: Duration = Duration::from_secs(60);
-/// Longest output of a command, enough for 100,000 jobs.
-const MAX_OUTPUT_BYTES: u64 = 64 << 20;
 /// Most jobs per `scancel`.
 const CANCEL_BATCH: usize = 500;
 
@@ -38,13 +29,28 @@ pub struct Commands {
 /// Slurm's commands. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Slurm {
-    commands: std::sync::Arc<Commands>,
+    commands: Arc<Commands>,
+    /// The user of the jobs. `None`: that of this process.
+    user: Option<JobUser>,
+    runner: Option<Arc<dyn Runner>>,
 }
 
 impl Slurm {
     pub fn new(commands: Commands) -> Self {
         Self {
-            commands: std::sync::Arc::new(commands),
+            commands: Arc::new(commands),
+            user: None,
+            runner: None,
+        }
+    }
+
+    /// Returns the commands for the jobs of another user. The `runner` starts them as that user. Only root needs none.
+    #[must_use]
+    pub fn for_user(&self, user: JobUser, runner: Option<Arc<dyn Runner>>) -> Self {
+        Self {
+            commands: Arc::clone(&self.commands),
+            user: Some(user),
+            runner,
         }
     }
 
@@ -65,13 +71,7 @@ impl Slurm {
     /// # Errors
     /// Slurm refuses the job, or its answer is missing.
     pub async fn submit(&self, job: &Submission) -> Result<JobId, SlurmError> {
-        let of_user = job.user.iter().flat_map(JobUser::variables);
-        let environment: Vec<(&str, OsString)> = of_user.collect();
-        job_id(
-            &self
-                .run_with("sbatch", &job.arguments(), environment)
-                .await?,
-        )
+        job_id(&self.sbatch(job.arguments()).await?)
     }
 
     /// Checks that Slurm would accept a job, and submits nothing.
@@ -80,7 +80,13 @@ impl Slurm {
     /// Slurm refuses the job, or does not answer.
     pub async fn test(&self, job: &Submission) -> Result<(), SlurmError> {
         let arguments = [vec!["--test-only".to_owned()], job.arguments()].concat();
-        self.run("sbatch", &arguments).await.map(drop)
+        self.sbatch(arguments).await.map(drop)
+    }
+
+    async fn sbatch(&self, mut arguments: Vec<String>) -> Result<String, SlurmError> {
+        let of_root = self.user.as_ref().filter(|_| self.runner.is_none());
+        arguments.extend(of_root.map(|it| format!("--uid={}", it.name)));
+        self.run("sbatch", &arguments).await
     }
 
     /// Returns all jobs of a user, including those that have ended within the last `MinJobAge` (five minutes by default).
@@ -194,72 +200,53 @@ impl Slurm {
     }
 
     async fn run(&self, name: &'static str, arguments: &[String]) -> Result<String, SlurmError> {
-        self.run_with(name, arguments, Vec::new()).await
-    }
-
-    async fn run_with(
-        &self,
-        name: &'static str,
-        arguments: &[String],
-        environment: Vec<(&str, OsString)>,
-    ) -> Result<String, SlurmError> {
-        let program = match &self.commands.folder {
-            Some(folder) => folder.join(name),
-            None => PathBuf::from(name),
-        };
+        let program = self.commands.folder.clone().unwrap_or_default().join(name);
         tracing::trace!(program = %program.display(), ?arguments, "running");
-        let missing = |error: std::io::Error| SlurmError::Missing {
+        let call = Call {
             program: program.clone(),
-            reason: error.to_string(),
+            arguments: arguments.to_vec(),
+            environment: self.environment(),
         };
-        let mut child = self
-            .command(&program, environment)
-            .args(arguments)
-            .spawn()
-            .map_err(missing)?;
-        let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-        let whole = async {
-            let (stdout, stderr) = tokio::join!(read(stdout), read(stderr));
-            (child.wait().await, stdout, stderr)
+        let ended = match &self.runner {
+            Some(runner) => runner.run(call).await,
+            None => Ok(call.run().await),
         };
-        // After a timeout, the child is dropped, which kills it.
-        let (status, stdout, stderr) =
-            timeout(TIME_LIMIT, whole)
-                .await
-                .map_err(|_| SlurmError::TimedOut {
-                    command: name,
-                    limit: TIME_LIMIT,
-                })?;
-        let (Ok(status), Some(stdout), Some(stderr)) = (status, stdout, stderr) else {
-            return Err(SlurmError::Unreadable {
+        match ended.map_err(|error| SlurmError::Indirect(error.to_string()))? {
+            Ended::Exited {
+                has_succeeded: true,
+                stdout,
+                ..
+            } => Ok(stdout),
+            Ended::Exited { stdout, stderr, .. } => {
+                Err(SlurmError::from_output(name, &stderr, &stdout))
+            }
+            Ended::NotStarted(reason) => Err(SlurmError::Missing { program, reason }),
+            Ended::TimedOut => Err(SlurmError::TimedOut {
+                command: name,
+                limit: TIME_LIMIT,
+            }),
+            Ended::Unreadable => Err(SlurmError::Unreadable {
                 command: name,
                 reason: format!("it is unreadable or longer than {MAX_OUTPUT_BYTES} bytes"),
-            });
-        };
-        if status.success() {
-            Ok(stdout)
-        } else {
-            Err(SlurmError::from_output(name, &stderr, &stdout))
+            }),
         }
     }
 
-    /// Returns a command with only a few variables of this process, because `sbatch` passes its environment on to the job.
-    /// `environment` replaces some of them, and the operator's settings replace both.
-    fn command(&self, program: &Path, environment: Vec<(&str, OsString)>) -> Command {
-        let mut command = Command::new(program);
-        command
-            .env_clear()
-            .envs(inherited())
-            .envs(environment)
-            .envs(self.commands.environment.iter().cloned())
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true);
-        if let Some(config) = &self.commands.config {
-            command.env("SLURM_CONF", config);
-        }
-        command
+    /// Returns only a few variables of this process, because `sbatch` passes its environment on to the job. Those of the user
+    /// replace some of them, and the operator's settings replace both.
+    fn environment(&self) -> Vec<(OsString, OsString)> {
+        let of_user = self.user.iter().flat_map(JobUser::variables);
+        let configured = self.commands.environment.iter();
+        inherited()
+            .chain(of_user.map(|(name, value)| (name.into(), value)))
+            .chain(configured.map(|(name, value)| (name.into(), value.into())))
+            .chain(
+                self.commands
+                    .config
+                    .iter()
+                    .map(|it| ("SLURM_CONF".into(), it.into())),
+            )
+            .collect()
     }
 }
 
@@ -280,14 +267,6 @@ fn inherited() -> impl Iterator<Item = (OsString, OsString)> {
     ]
     .into_iter()
     .filter_map(|name| Some((OsString::from(name), std::env::var_os(name)?)))
-}
-
-/// Returns the output. `None`: it is too long, or cannot be read.
-async fn read(pipe: Option<impl AsyncRead + Unpin>) -> Option<String> {
-    let mut bytes = Vec::new();
-    let mut pipe = pipe?.take(MAX_OUTPUT_BYTES + 1);
-    pipe.read_to_end(&mut bytes).await.ok()?;
-    (bytes.len() as u64 <= MAX_OUTPUT_BYTES).then(|| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 #[cfg(test)]
@@ -313,7 +292,7 @@ mod tests {
         let seen = folder.path().join("seen");
         let program = folder.path().join("sbatch");
         let script = format!(
-            "#!/bin/sh\necho \"$HOME $USER $LOGNAME $SHELL\" > {}\necho 7\n",
+            "#!/bin/sh\nfor last; do :; done; echo \"$HOME $USER $LOGNAME $SHELL $last\" > {}\necho 7\n",
             seen.display()
         );
         std::fs::write(&program, script).unwrap();
@@ -324,18 +303,16 @@ mod tests {
             environment: vec![("SHELL".to_owned(), "/bin/zsh".to_owned())],
             ..Commands::default()
         });
-        let job = Submission {
-            user: Some(JobUser {
-                name: "alice".to_owned(),
-                home: "/home/alice".into(),
-                shell: "/bin/bash".into(),
-            }),
-            ..Submission::default()
+        let alice = JobUser {
+            name: "alice".to_owned(),
+            home: "/home/alice".into(),
+            shell: "/bin/bash".into(),
         };
+        let (slurm, job) = (slurm.for_user(alice, None), Submission::default());
         assert_eq!(slurm.submit(&job).await.unwrap(), JobId(7));
         let seen = std::fs::read_to_string(seen).unwrap();
         assert_eq!(
-            seen, "/home/alice alice alice /bin/zsh\n",
+            seen, "/home/alice alice alice /bin/zsh --uid=alice\n",
             "the operator's settings win"
         );
     }

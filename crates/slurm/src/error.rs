@@ -24,6 +24,9 @@ pub enum SlurmError {
         command: &'static str,
         limit: Duration,
     },
+    /// Something between this process and the command has failed. The command may have had an effect.
+    #[error("{0}")]
+    Indirect(String),
     /// Slurm refuses the request.
     #[error("{command}: {message}")]
     Refused {
@@ -99,7 +102,10 @@ impl SlurmError {
 
     /// Returns whether the same command may succeed later.
     pub fn is_temporary(&self) -> bool {
-        matches!(self, Self::Unavailable { .. } | Self::TimedOut { .. })
+        matches!(
+            self,
+            Self::Unavailable { .. } | Self::TimedOut { .. } | Self::Indirect(_)
+        )
     }
 
     /// Returns whether Slurm has refused the request, and waiting would not help.
@@ -113,7 +119,10 @@ impl SlurmError {
         match self {
             Self::Refused { message, .. } => NOT_NOW.iter().any(|it| message.contains(it)),
             Self::Missing { .. } | Self::RefusedForAll(_) => true,
-            Self::Unavailable { .. } | Self::TimedOut { .. } | Self::Unreadable { .. } => false,
+            Self::Unavailable { .. }
+            | Self::TimedOut { .. }
+            | Self::Indirect(_)
+            | Self::Unreadable { .. } => false,
         }
     }
 

@@ -38,8 +38,6 @@ pub struct Submission {
     pub reservation: Option<String>,
     /// `None`: the partition's default applies.
     pub time_limit_minutes: Option<u64>,
-    /// The user to run as. `None`: the user of this process. Only root can choose another one.
-    pub user: Option<JobUser>,
 }
 
 /// A user that jobs run as.
@@ -51,7 +49,7 @@ pub struct JobUser {
 }
 
 impl JobUser {
-    /// Returns the variables that describe the user of a process. `sbatch --uid` does not set them.
+    /// Returns the variables that describe the user of a process. Otherwise a job would get those of this process.
     pub(crate) fn variables(&self) -> [(&'static str, OsString); 4] {
         [
             ("HOME", self.home.clone().into()),
@@ -107,7 +105,6 @@ impl Submission {
             ("account", self.account.as_ref()),
             ("qos", self.qos.as_ref()),
             ("reservation", self.reservation.as_ref()),
-            ("uid", self.user.as_ref().map(|user| &user.name)),
         ] {
             if let Some(value) = value.filter(|value| !value.is_empty()) {
                 set(name, value);
@@ -153,7 +150,7 @@ mod tests {
     #[test]
     fn unset_options_are_left_out() {
         let arguments = job().arguments();
-        for absent in ["--account", "--gres", "--time", "--exclude", "--uid"] {
+        for absent in ["--account", "--gres", "--time", "--exclude"] {
             assert!(!arguments.iter().any(|a| a.starts_with(absent)), "{absent}");
         }
         for present in [
@@ -177,10 +174,6 @@ mod tests {
             qos: Some("high".to_owned()),
             reservation: Some("night".to_owned()),
             time_limit_minutes: Some(90),
-            user: Some(JobUser {
-                name: "alice".to_owned(),
-                ..JobUser::default()
-            }),
             ..job()
         };
         let arguments = full.arguments();
@@ -191,7 +184,6 @@ mod tests {
             "--qos=high",
             "--reservation=night",
             "--time=90",
-            "--uid=alice",
         ] {
             assert!(arguments.contains(&present.to_owned()), "{arguments:?}");
         }

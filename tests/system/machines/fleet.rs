@@ -56,7 +56,7 @@ impl Fleet {
         let mut fleet = Self::new()?;
         fleet.add("pool");
         let pool = fleet.machines.get_mut("pool").unwrap();
-        run(pool, "useradd --create-home meson");
+        run(pool, "useradd --create-home meson-step");
         serve(
             pool,
             "master",

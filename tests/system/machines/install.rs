@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use meson_tests::{DEADLINE, amount, available, needs, root};
+use meson_tests::{DEADLINE, amount, available, needs, root, wait_for};
 
 use super::fleet::{Fleet, NODES, address, blocks, name};
 use super::run;
@@ -100,6 +100,93 @@ fn manual_leads_from_bare_machines_to_the_first_pipeline() {
         "timeout {} mesonctl run note.star --wait",
         2 * DEADLINE.as_secs()
     ));
+    assert_eq!(spy(&fleet, "default"), "meson-step");
+    steps_get_their_own_user_while_they_run(&fleet, prepare, install);
+}
+
+/// Prints its user, and each private file of a coordinator that it can read. All nodes of this Slurm are coordinators.
+const SPY: &str = r#"
+look = command(owner = "OWNER", run = """
+id -un; test -f /etc/meson/certs/secret || exit
+find /etc/meson/certs /etc/meson/cluster.toml* /var/lib/meson/data /shared/meson/store -type f -readable 2>/dev/null | head -n 3
+""")
+workflow(name = "spy", flow = look)
+"#;
+
+/// Returns the log of [`SPY`].
+fn spy(fleet: &Fleet, owner: &str) -> String {
+    fs::write(
+        fleet.on("laptop").file("spy.star"),
+        SPY.replace("OWNER", owner),
+    )
+    .unwrap();
+    fleet.types(&format!(
+        "timeout {} mesonctl run spy.star --wait",
+        DEADLINE.as_secs()
+    ));
+    run(fleet.on("laptop"), "mesonctl logs last look")
+}
+
+/// Goes back to the one user that release 0.6 has prepared, and then follows the upgrade step.
+fn steps_get_their_own_user_while_they_run(fleet: &Fleet, prepare: &str, install: &str) {
+    fleet.types(&format!(
+        "sed -i s/meson-step/meson/ example/cluster.toml\n{prepare}"
+    ));
+    assert!(
+        fleet
+            .types(install)
+            .contains("warning  users: the steps of pool default can read")
+    );
+    fleet.awaits(
+        &format!("{} https://node-2:7070/health", fleet.curl()),
+        "can read the cluster's secret",
+    );
+    assert!(spy(fleet, "default").starts_with("meson\n/etc/meson/certs/"));
+    fleet.refuses(
+        "mesonctl owner set finance --private",
+        "could read its files",
+    );
+
+    let wait = "id -un; until test -e /tmp/gate; do sleep 0.2; done";
+    let file =
+        format!("workflow(name = 'wait', flow = command(name = 'a', run = '{wait}', retries = 0))");
+    fs::write(fleet.on("laptop").file("wait.star"), file).unwrap();
+    let start_waiting = |user: &str| {
+        let id = run(fleet.on("laptop"), "mesonctl run wait.star");
+        fleet.awaits(&format!("mesonctl logs {id}"), user);
+        id
+    };
+    let earlier = start_waiting("meson\n");
+    let [_, change] = blocks("security.md", "Give steps their own user");
+    fleet.types("sed -i '/^user = /a users.finance = \"games\"' example/cluster.toml");
+    fleet.types(&change);
+    fleet.wait_until_well(3);
+    NODES
+        .into_iter()
+        .for_each(|it| drop(run(fleet.on(it), "touch /tmp/gate")));
+    fleet.types(&format!(
+        "timeout {} mesonctl status {earlier} --watch",
+        DEADLINE.as_secs()
+    ));
+    assert_eq!(
+        run(fleet.on("laptop"), &format!("mesonctl logs {earlier}")),
+        "meson"
+    );
+
+    fleet.refuses("mesonctl owner set ml --private", "a user of its own");
+    fleet.types("mesonctl owner set finance --private");
+    assert_eq!(spy(fleet, "finance"), "games");
+    NODES
+        .into_iter()
+        .for_each(|it| drop(run(fleet.on(it), "rm /tmp/gate")));
+    let cancelled = start_waiting("meson-step");
+    fleet.types(&format!("mesonctl cancel {cancelled}"));
+    fleet.awaits(&format!("mesonctl status {cancelled}"), "cancelled");
+    // Workers wait for some seconds. No job and no folder stays.
+    let left = "squeue --noheader; find /shared/meson/spool -name '*.a.1'";
+    wait_for("nothing is left", DEADLINE, || {
+        run(fleet.on(NODES[0]), left).is_empty().then_some(())
+    });
 }
 
 #[test]

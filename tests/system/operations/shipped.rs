@@ -1,7 +1,7 @@
 //! Each shipped file runs its example, before and after a rolling restart.
 
 use meson_tests::kubernetes::{IMAGE, Kubernetes};
-use meson_tests::slurm::{Slurm, user};
+use meson_tests::slurm::Slurm;
 use nix::sys::signal::Signal;
 
 use super::site::Site;
@@ -144,7 +144,6 @@ fn file_for_slurm_works() {
         "# slurm_conf = \"/etc/slurm/slurm.conf\"",
         &format!("slurm_conf = {:?}", slurm.config()),
     );
-    site.replace("# user = \"alice\"", &format!("user = {:?}", user()));
     start_secure(&mut site, "127.0.0.1");
     restart_between_runs(&mut site, HELLO);
 }

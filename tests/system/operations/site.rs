@@ -67,7 +67,10 @@ impl Site {
             .unwrap()
             .replace("/var/lib/meson", stores.to_str().unwrap())
             .replace("/usr/local/bin", binaries().to_str().unwrap())
-            .replace("user = \"meson\"", &format!("user = {:?}", slurm::user()));
+            .replace(
+                "user = \"meson-step\"",
+                &format!("user = {:?}", slurm::user()),
+            );
         let mut site = Self {
             servers: Group::placed(folder.path(), placement),
             running: BTreeSet::new(),

@@ -59,7 +59,10 @@ impl Processes {
         let user = prints(program("id").arg("-un"));
         let text = text
             .replace("file:///var/lib/meson/store", &store)
-            .replace("user = \"meson\"", &format!("user = {:?}", user.trim()))
+            .replace(
+                "user = \"meson-step\"",
+                &format!("user = {:?}", user.trim()),
+            )
             .replace("/usr/local/bin/meson-executor", &binary("meson-executor")?);
         std::fs::write(self.folder.join("cluster.toml"), text)?;
         shell::run_quietly(

@@ -66,6 +66,7 @@ impl Server {
             engine: engine.clone(),
             stores: blobs.into(),
             access: AccessOptions {
+                separations: Vec::new(),
                 tokens,
                 only_own_user: false,
                 names: Vec::new(),

@@ -9,7 +9,7 @@ use meson_core::units::Duration;
 use meson_mesos::types::TaskInfo;
 use meson_protocol::folder::WARNING;
 use meson_protocol::task::{SBATCH, TaskPayload};
-use meson_slurm::{JobUser, Submission};
+use meson_slurm::Submission;
 
 use super::SlurmPool;
 use super::nodes::{Inventory, amounts};
@@ -63,7 +63,7 @@ pub(super) fn payload(info: &TaskInfo) -> Option<TaskPayload> {
     TaskPayload::decode(info.data.as_ref()?).ok()
 }
 
-/// Returns the job for the attempt in `folder`, without its user.
+/// Returns the job for the attempt in `folder`.
 ///
 /// # Errors
 /// The step is invalid, for this reason.
@@ -158,7 +158,6 @@ pub(super) fn describe(
         qos: pool.qos.clone(),
         reservation: pool.reservation.clone(),
         time_limit_minutes: minutes(&payload, pool.time_limit_minutes, inventory.max_minutes),
-        user: None,
     })
 }
 
@@ -215,7 +214,7 @@ pub(super) fn script(command: &[String]) -> String {
 }
 
 /// Returns the smallest job of a pool. It shows whether Slurm takes any job of this user.
-pub(super) fn plain(pool: &SlurmPool, user: Option<JobUser>) -> Submission {
+pub(super) fn plain(pool: &SlurmPool) -> Submission {
     Submission {
         name: "meson-check".to_owned(),
         script: script(&["true".to_owned()]),
@@ -226,7 +225,6 @@ pub(super) fn plain(pool: &SlurmPool, user: Option<JobUser>) -> Submission {
         qos: pool.qos.clone(),
         reservation: pool.reservation.clone(),
         time_limit_minutes: pool.time_limit_minutes,
-        user,
         ..Submission::default()
     }
 }

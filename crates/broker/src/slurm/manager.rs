@@ -13,8 +13,10 @@ use tokio::sync::mpsc;
 use super::SlurmPool;
 use super::job::plain;
 use super::nodes::Nodes;
+use super::queue::Queue;
 use super::session::{Driver, SessionContext};
 use super::spool::Spool;
+use super::users::commands_of;
 use crate::manager::{Remarks, ResourceManager, Session, SessionError};
 
 /// Most commands that wait. If there are more, the broker gives the session up.
@@ -46,7 +48,9 @@ impl SlurmManager {
     }
 
     async fn start_session(&self, id: Option<String>) -> Result<Session, SessionError> {
-        let (pool, slurm) = (&self.pool, &self.slurm);
+        let pool = &self.pool;
+        // A site can hide a partition from users that may not use it.
+        let slurm = commands_of(&self.slurm, pool.users.usual.as_ref());
         let partition = slurm.partition(&pool.partition).await.map_err(refusal)?;
         if !partition.is_up() {
             tracing::warn!(
@@ -87,11 +91,14 @@ impl SlurmManager {
             .map_err(refusal)?;
         nodes.update(all, partition.max_minutes);
         let asked_at = self.clock.now();
-        let jobs = slurm.jobs(&pool.user).await.map_err(refusal)?;
+        let spool = Arc::new(spool);
+        let queue = Arc::new(Queue::new(self.slurm.clone(), Arc::clone(&spool)));
+        let jobs = queue.jobs().await.map_err(refusal)?;
         let context = SessionContext {
             pool: Arc::clone(pool),
-            slurm: slurm.clone(),
-            spool: Arc::new(spool),
+            slurm,
+            queue,
+            spool,
             clock: self.clock.clone(),
             remarks: self.remarks.clone(),
             random: StdRng::seed_from_u64(self.random_number()),
@@ -119,7 +126,8 @@ pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
             "cannot write to {folder}: {error}; correct `spool`, or its permissions"
         ));
     }
-    let slurm = Slurm::new(pool.commands.clone());
+    let own = Slurm::new(pool.commands.clone());
+    let slurm = commands_of(&own, pool.users.usual.as_ref());
     let nodes = async {
         slurm.partition(&pool.partition).await?;
         slurm.nodes(pool.reservation.as_deref()).await
@@ -129,11 +137,12 @@ pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
             let mut nodes = Nodes::new("", &pool.partition, "", pool.executor_mib);
             nodes.update(all, None);
             if nodes.take_jobs() {
-                problems.extend(refused_jobs(pool, &slurm).await);
+                problems.extend(refused_jobs(pool, &own).await);
             } else {
                 problems.extend(nodes.remarks());
             }
         }
+        Err(error @ SlurmError::Indirect(_)) => problems.push(error.to_string()),
         Err(error) => problems.push(format!(
             "{error}; check `partition`, `reservation` and `scontrol ping`, and that this machine has the munge key of Slurm"
         )),
@@ -144,17 +153,13 @@ pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
 /// Tries the smallest job as each user of the pool.
 async fn refused_jobs(pool: &SlurmPool, slurm: &Slurm) -> Vec<String> {
     let mut problems = Vec::new();
-    for owner in pool.users.by_owner.values().chain([&pool.users.usual]) {
-        let job = plain(pool, owner.as_ref().map(|it| it.user.clone()));
-        if let Err(error) = slurm.test(&job).await
+    for owner in pool.users.all() {
+        if let Err(error) = commands_of(slurm, owner).test(&plain(pool)).await
             && !error.is_not_now()
         {
-            let user = job
-                .user
-                .as_ref()
-                .map_or("the coordinator's user", |it| &it.name);
+            let user = owner.map_or("the coordinator's user", |it| &it.user.name);
             problems.push(format!(
-                "Slurm refuses a job of {user}: {error}; check `account`, `qos`, `time_limit_minutes` and the rights in \
+                "Slurm refuses a job of {user}: {error}; check that all Slurm nodes have this user, `account`, `qos`, `time_limit_minutes` and the rights in \
                  the partition"
             ));
         }

@@ -9,6 +9,7 @@
 //! * `nodes`: reports the size of the nodes as capacity. `job`: describes a job, for which Slurm chooses the nodes.
 //! * `spool`: each attempt has a folder that coordinators and nodes share. Its executor writes the same updates there that
 //!   it would send to a Mesos agent. They stay until they are acknowledged.
+//! * `users`: the users of jobs. `submitter`: acts as one of them. `files`: its operations in a folder. `queue`: its jobs.
 //! * `attempts`: follows each attempt, from its folder and the list of jobs. If the result of `sbatch` is unknown, the job
 //!   is submitted again: a job must claim its attempt, so only one of them runs it.
 //! * `verdict`: interprets the end of a job, and decides which retry budget is charged.
@@ -18,11 +19,15 @@
 //! executor uses it here too.
 
 mod attempts;
+mod files;
 mod job;
 mod manager;
 mod nodes;
+mod queue;
 mod session;
 mod spool;
+mod submitter;
+mod users;
 mod verdict;
 
 use std::path::PathBuf;
@@ -34,7 +39,8 @@ use meson_slurm::Commands;
 
 pub use self::job::check_option;
 use self::manager::SlurmManager;
-pub use self::spool::{JobUsers, Owner};
+pub use self::submitter::serve_submitter;
+pub use self::users::{JobUsers, Owner};
 use crate::host::BrokerContext;
 use crate::manager::ResourceManager;
 use crate::settings::Settings;
@@ -58,9 +64,7 @@ pub struct SlurmPool {
     pub step_options: Vec<String>,
     /// The time limit of steps without a timeout, and the longest one of the others.
     pub time_limit_minutes: Option<u64>,
-    /// The ids of all users that jobs run as, separated by commas.
-    pub user: String,
-    /// The users that jobs run as. Only root can run jobs as other users.
+    /// The users that jobs run as.  Unless this process is root, each other user needs a submitter.
     pub users: JobUsers,
     /// A folder that coordinators and nodes share.
     pub spool: PathBuf,

@@ -11,7 +11,7 @@ use meson_core::clock::SharedClock;
 use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
 use meson_mesos::types::{AgentId, Data, TaskInfo, TaskStatus};
-use meson_protocol::folder::{Claim, STOP};
+use meson_protocol::folder::Claim;
 use meson_protocol::task::SBATCH;
 use meson_slurm::{Job, JobId, Node, Partition, Slurm, SlurmError};
 use rand::RngExt;
@@ -21,7 +21,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::attempts::{Action, Attempts, OWN_UPDATE};
+use super::files::Operation;
 use super::nodes::{Inventory, Nodes};
+use super::queue::Queue;
 use super::spool::{FolderContent, Spool};
 use super::{SlurmPool, job};
 use crate::manager::{Command, Event, LaunchTask, Remarks, SessionEnd, TaskReport, events};
@@ -47,7 +49,9 @@ const SUBMISSIONS_AT_ONCE: usize = 8;
 /// The environment of a session.
 pub(super) struct SessionContext {
     pub(super) pool: Arc<SlurmPool>,
+    /// For nodes and partitions.
     pub(super) slurm: Slurm,
+    pub(super) queue: Arc<Queue>,
     pub(super) spool: Arc<Spool>,
     pub(super) clock: SharedClock,
     pub(super) remarks: Remarks,
@@ -225,12 +229,12 @@ impl Driver {
         {
             self.submitting += 1;
             let context = &self.context;
-            let (slurm, pool) = (context.slurm.clone(), Arc::clone(&context.pool));
+            let (queue, pool) = (Arc::clone(&context.queue), Arc::clone(&context.pool));
             let (spool, session) = (Arc::clone(&context.spool), context.session.clone());
             let must_wait = info.is_some() && self.attempts.must_wait(&task);
             let inventory = (!must_wait).then(|| Arc::clone(&self.nodes.inventory));
             self.work.spawn(async move {
-                let result = submit(&slurm, &pool, inventory, spool, session, &task, info).await;
+                let result = submit(&queue, &pool, inventory, spool, session, &task, info).await;
                 Completed::Submitted(task, result)
             });
         }
@@ -246,13 +250,9 @@ impl Driver {
         if nodes {
             self.next_nodes = now + pool.poll * POLL_NODES;
         }
-        let asked_at = self.context.clock.now();
+        let (asked_at, queue) = (self.context.clock.now(), Arc::clone(&self.context.queue));
         self.work.spawn(async move {
-            let jobs = if jobs {
-                Some(slurm.jobs(&pool.user).await)
-            } else {
-                None
-            };
+            let jobs = if jobs { Some(queue.jobs().await) } else { None };
             let nodes = if nodes {
                 Some(tokio::try_join!(
                     slurm.nodes(pool.reservation.as_deref()),
@@ -441,33 +441,39 @@ impl Driver {
                 Action::Cancel(job) => cancel.push(job),
                 Action::Claim(task) => {
                     self.work.spawn_blocking(move || {
-                        let claim = spool.folder(&task).claim(&Claim::Void);
+                        let claim = spool.void(&task, false);
                         Completed::Claimed(task, claim)
                     });
                 }
                 Action::ClaimAbsent(task) => {
                     self.work.spawn_blocking(move || {
-                        let folder = spool.folder(&task);
-                        let claim = folder.create().and_then(|()| folder.claim(&Claim::Void));
+                        let claim = spool.void(&task, true);
                         Completed::AbsentClaimed(task, claim)
                     });
                 }
                 Action::WriteUpdate(task, status) => {
                     let status = self.with_uuid(*status);
                     self.work.spawn_blocking(move || {
-                        let text = serde_json::to_vec(&status).map_err(std::io::Error::from);
-                        let folder = spool.folder(&task);
-                        let written = text.and_then(|text| folder.write_message(OWN_UPDATE, &text));
-                        Completed::UpdateWritten(task, written.map(|()| Box::new(status)))
+                        let text = serde_json::to_string(&status).map_err(std::io::Error::from);
+                        let written = text.and_then(|it| {
+                            spool.perform(&task, Operation::WriteUpdate(OWN_UPDATE, it))
+                        });
+                        Completed::UpdateWritten(task, written.map(|_| Box::new(status)))
                     });
                 }
                 Action::DeleteUpdate(task, number) => {
-                    self.tidy_up(move || spool.folder(&task).delete_message(number));
+                    self.tidy_up(move || {
+                        spool
+                            .perform(&task, Operation::DeleteUpdate(number))
+                            .map(drop)
+                    });
                 }
-                Action::Close(task) => self.tidy_up(move || spool.folder(&task).close()),
+                Action::Close(task) => {
+                    self.tidy_up(move || spool.perform(&task, Operation::Close).map(drop))
+                }
                 Action::Remove(task) => {
                     self.work.spawn_blocking(move || {
-                        let removed = spool.folder(&task).remove();
+                        let removed = spool.perform(&task, Operation::Remove).map(drop);
                         Completed::Removed(task, removed)
                     });
                 }
@@ -495,14 +501,9 @@ impl Driver {
             return;
         }
         tracing::info!(?terminate, ?gangs, ?cancel, "ending jobs");
-        let slurm = self.context.slurm.clone();
+        let queue = Arc::clone(&self.context.queue);
         self.work.spawn(async move {
-            let ended = tokio::try_join!(
-                slurm.terminate(&terminate),
-                slurm.signal_steps(&gangs, STOP as i32),
-                slurm.cancel(&cancel)
-            );
-            if let Err(error) = ended {
+            if let Err(error) = queue.end([terminate, gangs, cancel]).await {
                 tracing::warn!(%error, "cannot end jobs; trying again");
             }
             Completed::Other
@@ -554,7 +555,7 @@ fn broken_nodes(info: &TaskInfo) -> Vec<String> {
 
 /// Writes the folder of an attempt, and submits its job if there is an `inventory`.
 async fn submit(
-    slurm: &Slurm,
+    queue: &Queue,
     pool: &SlurmPool,
     inventory: Option<Arc<Inventory>>,
     spool: Arc<Spool>,
@@ -562,8 +563,7 @@ async fn submit(
     task: &str,
     info: Option<Box<TaskInfo>>,
 ) -> SubmissionResult {
-    let folder = spool.folder(task);
-    let (path, name) = (folder.path().to_owned(), task.to_owned());
+    let name = task.to_owned();
     let prepared = tokio::task::spawn_blocking(move || -> std::io::Result<_> {
         if !spool.is_newest(&session)? {
             return Ok(None);
@@ -571,14 +571,12 @@ async fn submit(
         let info = match info {
             Some(info) => spool.create(&info).map(|()| info),
             // It was submitted before, so the folder has the description.
-            None => match folder.task()? {
-                Some(text) => Ok(serde_json::from_slice(&text)?),
-                None => Err(std::io::Error::other("the description of the task is gone")),
-            },
+            None => spool.task(&name).map(Box::new),
         }?;
-        Ok(Some((info, spool.user(&name)?)))
+        let user = spool.user(&name)?;
+        Ok(Some((info, spool.folder(&name, user), user.cloned())))
     });
-    let (info, user): (Box<TaskInfo>, _) = match prepared.await {
+    let (info, path, user) = match prepared.await {
         Ok(Ok(Some(prepared))) => prepared,
         Ok(Ok(None)) => return SubmissionResult::Replaced,
         Ok(Err(error)) => return SubmissionResult::NotWritten(error.to_string()),
@@ -589,18 +587,18 @@ async fn submit(
         Some(Err(reason)) => return SubmissionResult::Invalid(reason),
         Some(Ok(job)) => job,
     };
-    job.user = user.map(|owner| owner.user);
+    let user = user.as_ref();
     let has_options = || job::payload(&info).is_some_and(|it| it.spec.env.contains_key(SBATCH));
     let unfit = job.excluded.len();
     job.excluded.extend(broken_nodes(&info));
-    let mut answer = slurm.submit(&job).await;
+    let mut answer = queue.submit(user, &job).await;
     if answer.as_ref().is_err_and(SlurmError::is_lasting_refusal) && job.excluded.len() > unfit {
         // The options of the step may need a broken node.
         job.excluded.truncate(unfit);
-        answer = slurm.submit(&job).await;
+        answer = queue.submit(user, &job).await;
     }
     if answer.as_ref().is_err_and(SlurmError::is_lasting_refusal)
-        && let Err(of_plain_job) = slurm.test(&job::plain(pool, job.user.clone())).await
+        && let Err(of_plain_job) = queue.commands_of(user).test(&job::plain(pool)).await
     {
         answer = answer.map_err(|it| it.beside(&of_plain_job));
     }

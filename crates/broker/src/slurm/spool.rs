@@ -2,68 +2,26 @@
 //!
 //! ```text
 //!   <spool>/<pool id>/session        the id of the newest session; earlier ones end when they see it
-//!   <spool>/<pool id>/tasks/<task>   a TaskFolder
+//!   <spool>/<pool id>/tasks/<task>   a TaskFolder, or a link to one in `users`
+//!   <spool>/<pool id>/users/<uid>/   the TaskFolders that only the submitter of this user can open
 //! ```
 //!
-//! Files keep a result if the node cannot reach a coordinator, or if none runs when the task ends.
+//! Files keep a result if the node cannot reach a coordinator, or if none runs when the task ends. Only coordinators write to
+//! `tasks`, so it decides which user an attempt has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
 use meson_core::ids::TaskId;
 use meson_mesos::types::{TaskInfo, TaskStatus};
 use meson_protocol::folder::{Claim, TaskFolder};
-use meson_slurm::JobUser;
 use nix::unistd::Uid;
 
-use crate::mesos::OWNER_LABEL;
-
-/// Most updates that are read from one folder at once. The others follow. A step can write there without limit.
-const MAX_UPDATES: usize = 64;
-
-/// A user that jobs run as, if that is not the user of this process.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Owner {
-    pub user: JobUser,
-    pub uid: u32,
-    pub gid: u32,
-}
-
-/// The users that jobs run as. `None` is the user of this process.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct JobUsers {
-    /// For owners that have no user of their own.
-    pub usual: Option<Owner>,
-    /// By the owner of the step.
-    pub by_owner: BTreeMap<String, Option<Owner>>,
-}
-
-impl JobUsers {
-    fn of(&self, info: &TaskInfo) -> Option<&Owner> {
-        let labels = info.labels.iter().flat_map(|labels| &labels.labels);
-        let mut owners = labels.filter(|label| label.key == OWNER_LABEL);
-        let owner = owners.next().and_then(|label| label.value.as_ref());
-        let own = owner.and_then(|owner| self.by_owner.get(owner));
-        own.unwrap_or(&self.usual).as_ref()
-    }
-
-    /// Returns the ids of all users, in text form.
-    pub fn numbers(&self) -> Vec<String> {
-        let own = Uid::effective().as_raw();
-        let all = self.by_owner.values().chain([&self.usual]);
-        let all = all.map(|owner| owner.as_ref().map_or(own, |owner| owner.uid));
-        let all: BTreeSet<u32> = all.collect();
-        all.iter().map(u32::to_string).collect()
-    }
-
-    fn with_uid(&self, uid: u32) -> Option<&Owner> {
-        let mut all = self.by_owner.values().chain([&self.usual]).flatten();
-        all.find(|owner| owner.uid == uid)
-    }
-}
+use super::files::{Done, Files, Operation};
+use super::users::{JobUsers, Owner};
 
 /// The content of an attempt's folder.
 #[derive(Debug, Default, PartialEq)]
@@ -87,7 +45,17 @@ pub(super) enum SavedUpdate {
     Unreadable,
 }
 
-/// The shared folder of one pool.
+/// The attempts that one process is responsible for.
+#[derive(Default)]
+pub(super) struct Share {
+    /// `None`: this process.
+    pub(super) submitter: Option<Owner>,
+    /// The users of their jobs.
+    pub(super) uids: BTreeSet<u32>,
+    pub(super) tasks: BTreeSet<String>,
+}
+
+/// The shared folder of one pool. Its methods block.
 #[derive(Debug)]
 pub(super) struct Spool {
     root: PathBuf,
@@ -101,6 +69,13 @@ impl Spool {
         fs::create_dir_all(root.join("tasks"))?;
         for folder in [&root, &root.join("tasks")] {
             fs::set_permissions(folder, fs::Permissions::from_mode(0o711))?;
+        }
+        if users.all().flatten().any(|it| it.submitter().is_some()) {
+            fs::create_dir_all(root.join("users"))?;
+            fs::set_permissions(root.join("users"), fs::Permissions::from_mode(0o1733))?;
+            let mode = fs::metadata(spool)?.mode();
+            // Another user may own it, and give the right in another way.
+            let _ = fs::set_permissions(spool, fs::Permissions::from_mode(mode | 0o011));
         }
         Ok(Self { root, users })
     }
@@ -117,33 +92,114 @@ impl Spool {
         Ok(fs::read_to_string(self.root.join("session"))? == session)
     }
 
-    pub(super) fn folder(&self, task: &str) -> TaskFolder {
-        TaskFolder::new(self.root.join("tasks").join(task))
+    fn entry(&self, task: &str) -> PathBuf {
+        self.root.join("tasks").join(task)
+    }
+
+    /// Returns the user that the job of an attempt runs as. The files in the folder do not count, because a step can change them.
+    pub(super) fn user(&self, task: &str) -> io::Result<Option<&Owner>> {
+        let entry = self.entry(task);
+        let meta = fs::symlink_metadata(&entry)?;
+        if !meta.is_symlink() {
+            return self.users.with_uid(meta.uid());
+        }
+        let target = fs::read_link(entry)?;
+        let uid = target
+            .parent()
+            .and_then(|it| it.file_name()?.to_str()?.parse().ok());
+        self.users.with_uid(uid.ok_or(ErrorKind::InvalidData)?)
+    }
+
+    /// Returns the folder of an attempt of this user.
+    pub(super) fn folder(&self, task: &str, user: Option<&Owner>) -> PathBuf {
+        match user.and_then(Owner::submitter) {
+            Some(submitter) => self.root.join(format!("users/{}/{task}", submitter.uid)),
+            None => self.entry(task),
+        }
+    }
+
+    /// Carries out an operation in the folder of an attempt, as its user.
+    pub(super) fn perform(&self, task: &str, operation: Operation) -> io::Result<Done> {
+        let user = match self.user(task) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            user => user?,
+        };
+        let folder = self.folder(task, user);
+        let Some(submitter) = user.and_then(Owner::submitter) else {
+            return operation.perform(&TaskFolder::new(folder));
+        };
+        let removes = matches!(operation, Operation::Remove);
+        let done = submitter.perform(vec![(folder, operation)])?.pop();
+        let done = done
+            .ok_or(ErrorKind::InvalidData)?
+            .map_err(io::Error::other)?;
+        if removes {
+            fs::remove_file(self.entry(task))?;
+        }
+        Ok(done)
     }
 
     /// Creates the folder of an attempt, with the task to run.
     pub(super) fn create(&self, info: &TaskInfo) -> io::Result<()> {
-        let folder = self.folder(&info.task_id.value);
-        folder.create()?;
-        if let Some(owner) = self.users.of(info) {
-            lchown(folder.path(), Some(owner.uid), Some(owner.gid))?;
+        let (task, user) = (&info.task_id.value, self.users.of(info));
+        let (entry, folder) = (self.entry(task), self.folder(task, user));
+        if folder != entry {
+            match symlink(folder, &entry) {
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                linked => linked?,
+            }
+        } else {
+            TaskFolder::new(folder).create()?;
+            user.map_or(Ok(()), |it| lchown(&entry, Some(it.uid), Some(it.gid)))?;
         }
-        folder.put_task(&serde_json::to_vec(info)?)
+        if self.user(task)? != user {
+            return Err(io::Error::other("it belongs to another user"));
+        }
+        self.perform(task, Operation::Create(serde_json::to_string(info)?))
+            .map(drop)
     }
 
-    /// Returns the user that the job of an attempt runs as: the owner of its folder. The files in the folder do not count,
-    /// because a step can change them.
-    pub(super) fn user(&self, task: &str) -> io::Result<Option<Owner>> {
-        let uid = fs::symlink_metadata(self.folder(task).path())?.uid();
-        if uid == Uid::effective().as_raw() {
-            return Ok(None);
+    /// Returns the task in the folder of an attempt.
+    pub(super) fn task(&self, task: &str) -> io::Result<TaskInfo> {
+        let content = FolderContent::parse(task, self.perform(task, Operation::Read(None))?)?;
+        let info = content.and_then(|it| it.task);
+        info.ok_or_else(|| io::Error::other("the description of the task is gone"))
+    }
+
+    /// Claims an attempt for no job, and returns its valid claim. With `creates`, it need not have a folder.
+    pub(super) fn void(&self, task: &str, creates: bool) -> io::Result<Claim> {
+        match self.perform(task, Operation::Void(creates))? {
+            Done::Claimed(claim) => Ok(claim),
+            _ => Err(ErrorKind::InvalidData.into()),
         }
-        let known = self.users.with_uid(uid).cloned();
-        known.map(Some).ok_or_else(|| {
-            io::Error::other(format!(
-                "its folder belongs to user {uid}, which the pool does not have"
-            ))
-        })
+    }
+
+    /// Returns all attempts, by the process that can read their folders and list their jobs.
+    pub(super) fn shares(&self) -> io::Result<Vec<Share>> {
+        let mut shares = BTreeMap::<Option<u32>, Share>::new();
+        for entry in fs::read_dir(self.root.join("tasks"))? {
+            let name = entry?.file_name().into_string().ok();
+            let Some(name) = name.filter(|it| it.parse::<TaskId>().is_ok()) else {
+                continue;
+            };
+            let user = match self.user(&name) {
+                Ok(user) => user,
+                // It was removed in the meantime.
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                Err(error) => {
+                    tracing::warn!(task = name, %error, "cannot read an attempt's folder");
+                    continue;
+                }
+            };
+            let submitter = user.filter(|it| it.submitter().is_some());
+            let share = shares.entry(submitter.map(|it| it.uid)).or_default();
+            share.submitter = submitter.cloned();
+            share
+                .uids
+                .insert(user.map_or_else(|| Uid::effective().as_raw(), |it| it.uid));
+            share.tasks.insert(name);
+        }
+        Ok(shares.into_values().collect())
     }
 
     /// Reads all folders. Updates in `known` are skipped.
@@ -152,77 +208,88 @@ impl Spool {
         known: &BTreeMap<String, BTreeSet<u64>>,
     ) -> io::Result<BTreeMap<String, FolderContent>> {
         let mut all = BTreeMap::new();
-        for entry in fs::read_dir(self.root.join("tasks"))? {
-            let Ok(name) = entry?.file_name().into_string() else {
-                continue;
+        for Share {
+            submitter: user,
+            tasks,
+            ..
+        } in self.shares()?
+        {
+            let read = |task: &String| {
+                (
+                    self.folder(task, user.as_ref()),
+                    Operation::Read(known.get(task).cloned()),
+                )
             };
-            if name.parse::<TaskId>().is_err() {
-                continue;
-            }
-            match self.read_one(&name, known.get(&name)) {
-                Ok(content) => {
-                    all.insert(name, content);
+            let reads = tasks.iter().map(read);
+            let results: Vec<io::Result<Done>> = match user.as_ref().and_then(Owner::submitter) {
+                Some(submitter) => {
+                    let results = submitter.perform(reads.collect())?.into_iter();
+                    results.map(|it| it.map_err(io::Error::other)).collect()
                 }
-                // It was removed in the meantime.
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => {
-                    tracing::warn!(task = name, %error, "cannot read an attempt's folder");
+                None => reads
+                    .map(|(folder, it)| it.perform(&TaskFolder::new(folder)))
+                    .collect(),
+            };
+            for (task, done) in tasks.into_iter().zip(results) {
+                match done.and_then(|it| FolderContent::parse(&task, it)) {
+                    // A link without its folder must be removed like an empty folder.
+                    Ok(None) if user.is_some() => drop(all.insert(task, FolderContent::default())),
+                    Ok(content) => all.extend(content.map(|it| (task, it))),
+                    Err(error) => tracing::warn!(task, %error, "cannot read an attempt's folder"),
                 }
             }
         }
         Ok(all)
     }
+}
 
-    fn read_one(&self, name: &str, known: Option<&BTreeSet<u64>>) -> io::Result<FolderContent> {
-        let folder = self.folder(name);
-        let mut updates = Vec::new();
-        let numbers = folder.message_numbers()?.into_iter();
-        let new = numbers.filter(|number| known.is_none_or(|known| !known.contains(number)));
-        for number in new.take(MAX_UPDATES) {
-            let text = match folder.read_message(number) {
-                Ok(text) => text,
-                // It is too long.
-                Err(error) if error.kind() == ErrorKind::InvalidData => Some(Vec::new()),
-                Err(error) => return Err(error),
-            };
-            let Some(text) = text else { continue };
-            let update = match serde_json::from_slice::<TaskStatus>(&text) {
-                Ok(status) if status.task_id.value == name && status.uuid.is_some() => {
-                    SavedUpdate::Status(Box::new(status))
-                }
-                _ => SavedUpdate::Unreadable,
-            };
-            updates.push((number, update));
-        }
-        let task = match known {
-            Some(_) => None,
-            None => folder
-                .task()?
-                .map(|text| serde_json::from_slice::<TaskInfo>(&text))
-                .transpose()?,
+impl FolderContent {
+    /// `None`: the folder was removed in the meantime.
+    fn parse(name: &str, done: Done) -> io::Result<Option<Self>> {
+        let Done::Read(Some(Files {
+            task,
+            claim,
+            updates,
+            message,
+            has_saved,
+        })) = done
+        else {
+            return Ok(None);
         };
+        let update =
+            |(number, text): (u64, Vec<u8>)| match serde_json::from_slice::<TaskStatus>(&text) {
+                Ok(status) if status.task_id.value == name && status.uuid.is_some() => {
+                    (number, SavedUpdate::Status(Box::new(status)))
+                }
+                _ => (number, SavedUpdate::Unreadable),
+            };
+        let task = task
+            .map(|text| serde_json::from_slice::<TaskInfo>(&text))
+            .transpose()?;
         if task.as_ref().is_some_and(|info| info.task_id.value != name) {
             return Err(io::Error::new(
                 ErrorKind::InvalidData,
                 "it describes another attempt",
             ));
         }
-        Ok(FolderContent {
+        let updates = updates.into_iter().map(update).collect();
+        Ok(Some(Self {
             task,
-            claim: folder.claimed()?,
-            has_saved: folder.has_saved(),
+            claim,
             updates,
-            // Messages may get lost, so an unreadable one is ignored.
-            message: folder.progress().unwrap_or_default(),
-        })
+            message,
+            has_saved,
+        }))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use meson_mesos::types::TaskState;
+    use meson_slurm::JobUser;
 
     use super::*;
+    use crate::mesos::OWNER_LABEL;
 
     fn open(folder: &Path, users: JobUsers) -> Spool {
         Spool::open(folder, "slurm-1", users).unwrap()
@@ -255,7 +322,7 @@ mod tests {
     fn known_updates_are_not_read_again() {
         let (_folder, spool) = spool();
         spool.create(&info("r-1.a.1")).unwrap();
-        let folder = spool.folder("r-1.a.1");
+        let folder = TaskFolder::new(spool.entry("r-1.a.1"));
         let status = TaskStatus {
             uuid: Some("u".into()),
             ..TaskStatus::new(
@@ -290,7 +357,7 @@ mod tests {
         for task in ["r-1.a.1", "r-1.b.1"] {
             spool.create(&info(task)).unwrap();
         }
-        let folder = spool.folder("r-1.a.1");
+        let folder = TaskFolder::new(spool.entry("r-1.a.1"));
         let mode = nix::sys::stat::Mode::S_IRWXU;
         for name in ["say-1", "progress"] {
             nix::unistd::mkfifo(&folder.path().join(name), mode).unwrap();
@@ -302,10 +369,7 @@ mod tests {
         assert_eq!(contents["r-1.b.1"].task, Some(info("r-1.b.1")));
         let content = &contents["r-1.a.1"];
         assert_eq!(content.updates[0], (1, SavedUpdate::Unreadable));
-        assert_eq!(
-            (content.updates.len(), &content.message),
-            (MAX_UPDATES, &None)
-        );
+        assert_eq!((content.updates.len(), &content.message), (64, &None));
         let known = (1..=64).collect();
         let later = spool.read(&[("r-1.a.1".to_owned(), known)].into()).unwrap();
         assert_eq!(later["r-1.a.1"].updates[0], (65, SavedUpdate::Unreadable));
@@ -337,11 +401,14 @@ mod tests {
         spool.create(&of("r-1.a.1", "ml")).unwrap();
         spool.create(&of("r-1.b.1", "etl")).unwrap();
         // A step changes the owner in its description.
-        let own = spool.folder("r-1.b.1");
+        let own = TaskFolder::new(spool.entry("r-1.b.1"));
         let forged = serde_json::to_vec(&of("r-1.b.1", "ml")).unwrap();
         fs::write(own.path().join("task"), forged).unwrap();
-        assert_eq!(spool.user("r-1.a.1").unwrap(), users.by_owner["ml"]);
-        assert_eq!(spool.user("r-1.b.1").unwrap(), users.usual);
+        assert_eq!(
+            spool.user("r-1.a.1").unwrap(),
+            users.by_owner["ml"].as_ref()
+        );
+        assert_eq!(spool.user("r-1.b.1").unwrap(), users.usual.as_ref());
     }
 
     #[test]

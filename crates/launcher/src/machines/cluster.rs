@@ -230,6 +230,6 @@ fn configuration(plan: &Plan, programs: &Path, store: &Path) -> String {
         .replace("data = \"data/", "data = \"/var/lib/meson/")
         .replace("[http]", &format!("[http]\n{access}"))
         .replace("127.0.0.1:5050", "master:5050")
-        .replace("user = \"meson\"", "user = \"root\"")
+        .replace("user = \"meson-step\"", "user = \"root\"")
         .replace("/usr/local/bin", &programs.display().to_string())
 }

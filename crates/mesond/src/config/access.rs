@@ -21,6 +21,7 @@ impl Config {
         Ok(AccessOptions {
             providers: providers
                 .map_err(|(key, problem)| ConfigError::Argument(format!("{key}: {problem}")))?,
+            separations: self.separations(),
             audit: Some(self.node.data.join("audit.log")),
             ..access
         })
@@ -38,13 +39,14 @@ impl Config {
 }
 
 impl Http {
-    fn access(&self) -> AccessOptions {
+    pub(super) fn access(&self) -> AccessOptions {
         AccessOptions {
             tokens: self.tokens.unwrap_or(self.is_public()),
             names: self.names(),
             audit: None,
             only_own_user: !self.insecure,
             providers: Vec::new(),
+            separations: Vec::new(),
         }
     }
 

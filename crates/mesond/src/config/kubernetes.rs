@@ -43,8 +43,8 @@ pub(crate) struct KubernetesPool {
     pub(crate) pull_secrets: Vec<String>,
     /// Service account of the Pods. They get no token for it.
     pub(crate) service_account: Option<String>,
-    /// Service account with which `spark` steps start Pods for their executors. Default: Spark uses only the Pod of the
-    /// step.
+    /// Service account with which `spark` steps start Pods for their executors. The pool then needs another namespace
+    /// than the coordinators. Default: Spark uses only the Pod of the step.
     pub(crate) spark_account: Option<String>,
     /// Priority class of the Pods.
     pub(crate) priority_class: Option<String>,
@@ -142,6 +142,14 @@ fn gpu_resource() -> String {
 type Problem = (&'static str, String);
 
 impl KubernetesPool {
+    /// Returns whether this process runs in a Pod in the namespace of the pool.
+    pub(super) fn has_this_pod(&self) -> bool {
+        // https://kubernetes.io/docs/tasks/run-application/access-api-from-pod/
+        let own =
+            std::fs::read_to_string("/var/run/secrets/kubernetes.io/serviceaccount/namespace");
+        self.kubeconfig.is_none() && own.is_ok_and(|it| it.trim() == self.namespace)
+    }
+
     /// Makes paths absolute. They are relative to the folder of the configuration file.
     pub(super) fn resolve_paths(&mut self, folder: &Path) {
         let of_nodes = self.nodes.values_mut().map(|it| &mut it.pod_template);

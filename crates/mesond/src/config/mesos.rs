@@ -44,8 +44,8 @@ pub(crate) struct Pool {
     /// Mesos role in which the pool receives offers.
     #[serde(default = "any_role")]
     pub(crate) role: String,
-    /// User that steps run as. It must exist on all agents. Default: the user of the coordinator; required if
-    /// that is root.
+    /// User that steps run as. It must exist on all agents. Choose another one than that of the coordinator, which is the
+    /// default unless it is root.
     pub(crate) user: Option<String>,
     /// Users for the steps of some owners, like `{ ml = "meson-ml" }`.
     #[serde(default)]

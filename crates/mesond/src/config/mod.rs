@@ -11,6 +11,7 @@ mod cache;
 mod cluster;
 mod failover;
 mod http;
+mod isolation;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod masters;

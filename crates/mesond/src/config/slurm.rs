@@ -42,8 +42,8 @@ pub(crate) struct SlurmPool {
     /// Options of `sbatch` that steps may set in `MESON_SBATCH`, like `["exclusive", "time"]`.
     #[serde(default)]
     pub(crate) step_options: Vec<String>,
-    /// User that steps run as. Default: the user of the coordinator; required if that is root. Only a
-    /// coordinator that runs as root can use another user.
+    /// User that steps run as. Choose another one than that of the coordinator, which is the default unless it is root. Each
+    /// other user needs `mesond submitter` on the machine of the coordinator, unless that runs as root.
     pub(crate) user: Option<String>,
     /// Users for the steps of some owners, like `{ ml = "meson-ml" }`.
     #[serde(default)]
@@ -133,14 +133,8 @@ fn account(key: &'static str, name: &str) -> Result<Option<Owner>, Problem> {
         Ok(None) => return Err((key, format!("user {name:?} does not exist on this machine"))),
         Err(error) => return Err((key, format!("cannot look up the user {name:?}: {error}"))),
     };
-    let own = Uid::effective();
-    if user.uid == own {
+    if user.uid == Uid::effective() {
         return Ok(None);
-    }
-    if !own.is_root() {
-        let problem =
-            format!("cannot run jobs as {name:?}: this needs a coordinator that runs as root");
-        return Err((key, problem));
     }
     Ok(Some(Owner {
         user: JobUser {

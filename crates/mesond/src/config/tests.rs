@@ -177,10 +177,10 @@ fn shipped_configurations_are_valid() {
         "slurm",
         "kubernetes",
     ] {
-        // The Slurm example leaves out `user`, which root must set.
-        if file == "slurm" && crate::system::is_root() {
+        // The user of a Slurm pool must exist on this machine.
+        if file == "slurm" {
             let text = std::fs::read_to_string(folder.join("slurm.toml")).unwrap();
-            read(&text.replace("# user = \"alice\"", "user = \"nobody\"")).unwrap();
+            read(&text.replace("user = \"meson-step\"", "user = \"nobody\"")).unwrap();
             continue;
         }
         let read = Config::read(&folder.join(format!("{file}.toml")), Some(1));

@@ -15,6 +15,7 @@ use super::refusal;
 pub(super) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Shared folders and Slurm know a user by its number, so all machines must choose the same one.
 const UID: u32 = 7070;
+pub(super) const STEP_UID: u32 = 7071;
 /// The place for a program that the user cannot reach.
 const PROGRAM_COPY: &str = "/opt/mesond/mesond";
 
@@ -42,38 +43,67 @@ pub(super) fn run(command: &mut Command) -> anyhow::Result<()> {
     }
 }
 
+/// Returns a command that starts a program as a unit does: with the user, its groups, and hardly any variables.
+pub(super) fn command_of(user: Option<&User>, program: &Path) -> Command {
+    let mut command = Command::new("setpriv");
+    command
+        .env_clear()
+        .env("PATH", PATH)
+        .current_dir("/")
+        .stdin(Stdio::null());
+    if let Some(user) = user {
+        command.env("HOME", &user.dir).env("USER", &user.name);
+        command
+            .args([
+                format!("--reuid={}", user.uid),
+                format!("--regid={}", user.gid),
+            ])
+            .arg("--init-groups");
+    }
+    command.arg(program);
+    command
+}
+
 impl Host {
     /// Creates the user if it is missing.
     pub(super) fn new(is_dry: bool, name: &str) -> anyhow::Result<Self> {
         let mut host = Self {
             is_dry,
-            user: User::from_name(name)?,
+            user: None,
             written: Vec::new(),
             has_new_program: false,
         };
-        if host.user.is_some() {
-            return Ok(host);
+        host.user = host.ensure_user(name, UID)?;
+        Ok(host)
+    }
+
+    /// Returns a user. A missing one is created with this number, except in a dry run.
+    pub(super) fn ensure_user(&self, name: &str, uid: u32) -> anyhow::Result<Option<User>> {
+        if let Some(user) = User::from_name(name)? {
+            return Ok(Some(user));
         }
-        if let Some(other) = User::from_uid(Uid::from_raw(UID))? {
+        if let Some(other) = User::from_uid(Uid::from_raw(uid))? {
             return Err(refusal(format!(
-                "the number {UID} belongs to the user {}; create the user {name} yourself, with the same number on all machines",
+                "the number {uid} belongs to the user {}; create the user {name} yourself, with the same number on all machines",
                 other.name
             )));
         }
-        if host.begins(&format!("create the user {name} with the number {UID}")) {
-            let mut add = Command::new("useradd");
-            add.env("PATH", PATH).args([
-                "--user-group",
-                "--create-home",
-                "--uid",
-                &UID.to_string(),
-                "--",
-                name,
-            ]);
-            run(&mut add)?;
-            host.user = Some(User::from_name(name)?.context("useradd has created no user")?);
+        if !self.begins(&format!("create the user {name} with the number {uid}")) {
+            return Ok(None);
         }
-        Ok(host)
+        let mut add = Command::new("useradd");
+        add.env("PATH", PATH).args([
+            "--user-group",
+            "--create-home",
+            "--uid",
+            &uid.to_string(),
+            "--",
+            name,
+        ]);
+        run(&mut add)?;
+        User::from_name(name)?
+            .context("useradd has created no user")
+            .map(Some)
     }
 
     /// Prints a step. Returns whether to carry it out.
@@ -82,25 +112,9 @@ impl Host {
         !self.is_dry
     }
 
-    /// Returns a command that starts a program as the unit does: with the user, its groups, and hardly any variables.
+    /// Returns a command that starts a program as the unit of the coordinator does.
     pub(super) fn command(&self, program: &Path) -> Command {
-        let mut command = Command::new("setpriv");
-        command
-            .env_clear()
-            .env("PATH", PATH)
-            .current_dir("/")
-            .stdin(Stdio::null());
-        if let Some(user) = &self.user {
-            command.env("HOME", &user.dir).env("USER", &user.name);
-            command
-                .args([
-                    format!("--reuid={}", user.uid),
-                    format!("--regid={}", user.gid),
-                ])
-                .arg("--init-groups");
-        }
-        command.arg(program);
-        command
+        command_of(self.user.as_ref(), program)
     }
 
     /// Does some work with the permissions of the user. A file server may give root none.
@@ -120,15 +134,16 @@ impl Host {
         })
     }
 
-    /// Returns the path of `mesond` for the unit.
-    pub(super) fn program(&mut self) -> anyhow::Result<PathBuf> {
+    /// Returns the path of `mesond` for the units, whose users are that of the coordinator and the `others`.
+    pub(super) fn program(&mut self, others: &[User]) -> anyhow::Result<PathBuf> {
         let own = std::env::current_exe()?;
-        if self.is_dry || run(self.command(&own).arg("--version")).is_ok() {
+        let reaches = |user| run(command_of(Some(user), &own).arg("--version")).is_ok();
+        if self.is_dry || self.user.iter().chain(others).all(reaches) {
             return Ok(own);
         }
         let (copy, content) = (Path::new(PROGRAM_COPY), fs::read(&own)?);
         if fs::read(copy).ok().as_ref() != Some(&content) {
-            self.begins(&format!("copy {} to {PROGRAM_COPY}, because its user cannot reach it; repeat this command after each upgrade", own.display()));
+            self.begins(&format!("copy {} to {PROGRAM_COPY}, because its users cannot reach it; repeat this command after each upgrade", own.display()));
             self.replace(copy, &content, 0o755)?;
             self.has_new_program = true;
         }

@@ -1,5 +1,6 @@
 //! The paths and the members in a configuration. Its values can only be checked when its user and its keys exist.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use meson_artifacts::StoreConfig;
@@ -16,6 +17,10 @@ pub(super) struct Layout {
     pub(super) spools: Vec<PathBuf>,
     /// The node should not start without these. The store of another region is not among them.
     pub(super) mounts: Vec<PathBuf>,
+    /// The usual users of the Slurm pools. Each node looks them up, also those of other regions.
+    pub(super) step_users: BTreeSet<String>,
+    /// All users of the Slurm pools that this node can lead.
+    pub(super) job_users: BTreeSet<String>,
     /// The URLs of the other members.
     pub(super) others: Vec<String>,
 }
@@ -36,12 +41,14 @@ impl Layout {
                 .get(region)
                 .unwrap_or(&config.store.default),
         );
-        let spools = Vec::from_iter(config.pools.iter().filter_map(|pool| match pool {
-            AnyPool::Slurm(it) if it.region.is_empty() || it.region == region => {
-                Some(installed(&it.spool))
-            }
+        let slurm = config.pools.iter().filter_map(|pool| match pool {
+            AnyPool::Slurm(it) => Some(it),
             _ => None,
-        }));
+        });
+        let led = slurm
+            .clone()
+            .filter(|it| it.region.is_empty() || it.region == region);
+        let spools = Vec::from_iter(led.clone().map(|it| installed(&it.spool)));
         let data = installed(
             config
                 .node
@@ -50,6 +57,11 @@ impl Layout {
                 .replace("{node}", &node.to_string()),
         );
         Ok(Self {
+            step_users: slurm.filter_map(|it| it.user.clone()).collect(),
+            job_users: led
+                .flat_map(|it| it.user.iter().chain(it.users.values()))
+                .cloned()
+                .collect(),
             stores: config.store.all().filter_map(folder).collect(),
             mounts: [data.clone()]
                 .into_iter()

@@ -6,13 +6,14 @@
 //!
 //! * [`guards`]: refuse the file of another machine or cluster. [`layout`]: the paths in a configuration.
 //! * [`host`]: changes this machine, or prints what it would change. [`folders`]: the data folder and the shared ones.
-//! * [`service`]: the systemd unit, and the running node.
+//! * [`service`]: the systemd unit, and the running node. [`submitters`]: those of the users of Slurm pools.
 
 mod folders;
 mod guards;
 mod host;
 mod layout;
 mod service;
+mod submitters;
 
 use std::io::Read;
 use std::path::{Component, Path, PathBuf};
@@ -22,6 +23,7 @@ use meson_protocol::machine_file::{CONFIGURATION, FORMAT, KEYS, MachineFile};
 
 use self::host::Host;
 use self::layout::Layout;
+use self::submitters::Submitters;
 use crate::config::ConfigError;
 
 const FOLDER: &str = "/etc/meson";
@@ -106,6 +108,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     })?;
     guards::check(&file, &layout, &options)?;
     let mut host = Host::new(options.dry_run, &file.user)?;
+    let submitters = Submitters::new(&host, &layout, &file.user)?;
     folders::create(
         &host,
         &layout,
@@ -113,9 +116,11 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         options.new_store,
     )
     .await?;
-    let program = host.program()?;
+    let program = host.program(&submitters.users)?;
 
+    let running = submitters.start_for_check(&program, options.dry_run)?;
     let tried = try_files(&mut host, &file, &program, &options).await;
+    drop(running);
     if tried.is_err() {
         host.undo_files();
         return tried;
@@ -128,9 +133,10 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     )?;
     host.write(
         service::UNIT_FILE.as_ref(),
-        &service::unit(&program, &file.user, &layout),
+        &service::unit(&program, &file.user, &layout, &submitters.units()),
         false,
     )?;
+    submitters.write_unit(&mut host, &program)?;
     match (options.dry_run, options.no_start) {
         (true, _) => println!("would run `mesond check`, and start the node; nothing was changed"),
         (_, true) => println!(

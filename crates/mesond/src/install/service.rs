@@ -22,13 +22,20 @@ const LOG: &str = "read `journalctl -u mesond`";
 const READY_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(250);
 
-/// Returns the shipped unit with the paths of this machine.
-pub(super) fn unit(program: &Path, user: &str, layout: &Layout) -> String {
-    let mounts = Vec::from_iter(layout.mounts.iter().map(|it| quoted(it)));
-    let (_, body) = SHIPPED.split_once("[Unit]").unwrap_or_default();
-    format!("# `mesond install` writes this file. Make your own changes with `systemctl edit mesond`.\n[Unit]{body}")
-        .replace("=/var/lib/meson/data", &format!("={}", mounts.join(" ")))
+/// Returns a shipped unit with the program of this machine.
+pub(super) fn adapted(shipped: &str, program: &Path) -> String {
+    let (_, body) = shipped.split_once("[Unit]").unwrap_or_default();
+    format!("# `mesond install` writes this file. Make your own changes with `systemctl edit`.\n[Unit]{body}")
         .replace("=/usr/local/bin/mesond", &format!("={}", quoted(program)))
+}
+
+/// Returns the unit of the coordinator with the paths of this machine. It also starts the `wanted` units.
+pub(super) fn unit(program: &Path, user: &str, layout: &Layout, wanted: &[String]) -> String {
+    let mounts = Vec::from_iter(layout.mounts.iter().map(|it| quoted(it)));
+    let wanted = String::from_iter(wanted.iter().map(|it| format!("{it} ")));
+    adapted(SHIPPED, program)
+        .replace("Wants=", &format!("Wants={wanted}"))
+        .replace("=/var/lib/meson/data", &format!("={}", mounts.join(" ")))
         .replace("User=meson", &format!("User={user}"))
 }
 
@@ -177,11 +184,17 @@ fn unit_has_the_paths_of_the_machine() {
         mounts: ["/data", "/my share/100%"].map(Into::into).into(),
         ..Layout::default()
     };
-    let unit = unit("/opt/bin/mesond".as_ref(), "ml", &layout);
+    let unit = unit(
+        "/opt/bin/mesond".as_ref(),
+        "ml",
+        &layout,
+        &["other.service".into()],
+    );
     for line in [
         "RequiresMountsFor=/data \"/my share/100%%\"\n",
         "ExecStart=/opt/bin/mesond start",
         "User=ml\n",
+        "Wants=other.service network-online.target",
     ] {
         assert!(unit.contains(line), "{unit}");
     }

@@ -177,7 +177,6 @@ fn slurm_pool(pool: &SlurmPool, config: &Config) -> Result<slurm::SlurmPool, Con
         reservation: pool.reservation.clone(),
         time_limit_minutes: pool.time_limit_minutes,
         step_options: pool.step_options.clone(),
-        user: users.numbers().join(","),
         users,
         spool: pool.spool.clone(),
         scratch: pool.scratch.clone(),

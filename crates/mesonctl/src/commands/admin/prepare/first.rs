@@ -8,6 +8,7 @@ use toml::Value;
 use super::hosts::{Listed, Settings, with_region};
 
 pub(super) const USER: &str = "meson";
+const STEP_USER: &str = "meson-step";
 const EXECUTOR: &str = "/usr/local/bin/meson-executor";
 const HEADING: &str = "For a new cluster";
 /// A file that the operator puts into the folder of the cluster.
@@ -24,9 +25,12 @@ pub(super) struct Choices {
     /// Cluster name: a-z, 0-9 and `-`. Default: the name of DIR.
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     cluster: Option<String>,
-    /// The user that runs the coordinators, and the steps on Slurm or Mesos. Default: `meson`.
+    /// The user that runs the coordinators. Default: `meson`.
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     pub(super) user: Option<String>,
+    /// The user that runs the steps on Slurm or Mesos. All nodes of the pool must have it. Default: `meson-step`.
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    step_user: Option<String>,
     /// For Slurm: a folder that coordinators and Slurm nodes share. Default: `spool` next to the folder of the store.
     #[arg(long, value_name = "FOLDER", help_heading = HEADING)]
     spool: Option<PathBuf>,
@@ -134,11 +138,15 @@ impl Choices {
             .unwrap_or_default();
         meson_certs::check_cluster(name)
             .map_err(|error| format!("{error}; choose one with --cluster"))?;
-        if !meson_core::ids::is_name(&self.user().replace('.', "_")) || self.user() == "root" {
-            return Err(format!(
-                "invalid --user {:?}; name a user other than root",
-                self.user()
-            ));
+        for (flag, user) in [("--user", self.user()), ("--step-user", self.step_user())] {
+            if !meson_core::ids::is_name(&user.replace('.', "_")) || user == "root" {
+                return Err(format!(
+                    "invalid {flag} {user:?}; name a user other than root"
+                ));
+            }
+        }
+        if self.user() == self.step_user() {
+            return Err("steps with the user of the coordinators could read the cluster's secret; give --user and --step-user different names".to_owned());
         }
         let mut text = format!(
             "# The settings of all coordinators: docs/reference/configuration.md. Put the files that they name into `files`.
@@ -197,11 +205,15 @@ certificates = \"certs/coordinators\"
         self.user.as_deref().unwrap_or(USER)
     }
 
+    fn step_user(&self) -> &str {
+        self.step_user.as_deref().unwrap_or(STEP_USER)
+    }
+
     fn pool_keys(&self, pool: &str, region: &str, store: &str) -> Result<String, String> {
         let command = quoted(self.executor.as_deref().unwrap_or(EXECUTOR));
         let steps = format!(
             "user = {}\nexecutor = {{ command = {command} }}\n",
-            quoted(self.user())
+            quoted(self.step_user())
         );
         let suffix = if region.is_empty() {
             String::new()
@@ -284,6 +296,7 @@ certificates = \"certs/coordinators\"
         let single = [
             ("--cluster", &self.cluster),
             ("--user", &user),
+            ("--step-user", &self.step_user),
             ("--spool", &spool),
             ("--executor", &self.executor),
             ("--image", &self.image),
