@@ -37,6 +37,7 @@ pub use self::usage::{Usage, usage};
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::regions::{Store, Stores};
+use crate::store::{BLOBS, BlobStore};
 
 /// Largest assumed difference between the clocks of a store and of the cluster.
 const CLOCKS_APART: Duration = Duration::from_secs(3_600);
@@ -160,6 +161,25 @@ impl Collector<'_> {
             }
         }
         batch.finish().await
+    }
+
+    /// Deletes the pieces that interrupted deletions have left, once their announcements are withdrawn.
+    ///
+    /// # Errors
+    /// See [`Self::free_older_than`].
+    pub async fn finish_interrupted(self) -> Result<Freed, Error> {
+        let (blobs, mut freed) = (&self.store.blobs, Freed::default());
+        for (note, pieces) in blobs.abandoned_notes().await? {
+            let mut batch = Batch::new(self);
+            for (path, listed_at) in pieces {
+                if let Some((digest, _)) = BlobStore::parse(BLOBS, &path) {
+                    batch.add(Garbage::piece(digest, path, listed_at)).await?;
+                }
+            }
+            freed += batch.finish().await?;
+            blobs.backend.delete(&note).await?;
+        }
+        Ok(freed)
     }
 
     /// Returns the digest of a mark whose blob no store has. Only the collector of the first store looks for these.

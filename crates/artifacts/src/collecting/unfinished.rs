@@ -1,4 +1,4 @@
-//! Finishes interrupted deletions. A list goes before its pieces, so only a note still names these.
+//! The notes with which a collector finishes interrupted deletions. A list goes before its pieces, so nothing else names these.
 //!
 //! ```text
 //!  unfinished/ID    the pieces that the deletion with the announcement ID is about to delete
@@ -9,11 +9,9 @@ use std::time::SystemTime;
 
 use futures::TryStreamExt;
 
-use super::batch::{Batch, Garbage};
-use super::{Collector, Freed};
 use crate::backend::Object;
 use crate::error::Error;
-use crate::store::{BLOBS, BlobStore};
+use crate::store::BlobStore;
 
 const FOLDER: &str = "unfinished";
 
@@ -41,34 +39,21 @@ impl BlobStore {
         let done = work.await?;
         self.backend.delete(&note).await.map(|()| done)
     }
-}
 
-impl Collector<'_> {
-    /// Deletes the pieces that interrupted deletions have left, once their announcements are withdrawn.
-    ///
-    /// # Errors
-    /// See [`Self::free_older_than`].
-    pub async fn finish_interrupted(self) -> Result<Freed, Error> {
-        let (blobs, mut freed) = (&self.store.blobs, Freed::default());
-        let notes: Vec<Object> = blobs.backend.list(FOLDER, None).try_collect().await?;
-        for Object { path: note, .. } in notes {
-            if blobs.is_announced(&note[FOLDER.len() + 1..]).await? {
+    /// Returns the path and the content of each note whose announcement is withdrawn.
+    pub(super) async fn abandoned_notes(&self) -> Result<Vec<(String, Pieces)>, Error> {
+        let (mut notes, mut found) = (self.backend.list(FOLDER, None), Vec::new());
+        while let Some(Object { path, .. }) = notes.try_next().await? {
+            if self.is_announced(&path[FOLDER.len() + 1..]).await? {
                 continue;
             }
-            let content = match blobs.backend.get(&note).await {
-                Err(Error::NotFound { .. }) => continue,
-                content => content?,
-            };
-            let mut batch = Batch::new(self);
-            for (path, listed_at) in serde_json::from_slice::<Pieces>(&content).unwrap_or_default()
-            {
-                if let Some((digest, _)) = BlobStore::parse(BLOBS, &path) {
-                    batch.add(Garbage::piece(digest, path, listed_at)).await?;
+            match self.backend.get(&path).await {
+                Err(Error::NotFound { .. }) => {}
+                content => {
+                    found.push((path, serde_json::from_slice(&content?).unwrap_or_default()))
                 }
             }
-            freed += batch.finish().await?;
-            blobs.backend.delete(&note).await?;
         }
-        Ok(freed)
+        Ok(found)
     }
 }
