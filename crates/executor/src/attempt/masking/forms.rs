@@ -8,14 +8,23 @@ pub(super) const MIN_CHARS: usize = 6;
 /// The endings of the names of settings that have a password.
 const NAMES: [&str; 6] = ["password", "passwd", "pass", "pwd", "secret", "token"];
 
-/// Returns the value and its lines, also as errors and forms of the web show them, and its base64 forms.
+/// Returns the value and its lines, also as errors, CSV and forms of the web show them, and its base64 forms.
 pub(super) fn forms(value: &str) -> impl Iterator<Item = Vec<u8>> {
     let value = value.trim();
     let lines = value.lines().map(str::trim).filter(|it| is_long(it));
     let texts = lines
         .chain([value])
         .flat_map(|it| [it.to_owned(), as_path(it), it.replace(' ', "+")]);
-    let plain = texts.flat_map(|it| [in_repr(&it), in_json(&it), in_ascii(&in_json(&it)), it]);
+    let plain = texts.flat_map(|it| {
+        [
+            in_repr(&it),
+            in_bytes(&it),
+            it.replace('"', "\"\""),
+            in_json(&it),
+            in_ascii(&in_json(&it)),
+            it,
+        ]
+    });
     let plain = plain.map(String::into_bytes);
     let encoded = (0..3).flat_map(move |before| {
         [STANDARD_NO_PAD, URL_SAFE_NO_PAD].map(|alphabet| in_base64(&alphabet, value, before))
@@ -100,6 +109,15 @@ fn in_repr(text: &str) -> String {
         true => escaped.replace('\'', r"\'"),
         false => escaped,
     }
+}
+
+/// Returns the same for the `bytes` of a text, which have an escape for each byte outside of ASCII.
+fn in_bytes(text: &str) -> String {
+    let escape = |byte: u8| match byte.is_ascii() {
+        true => char::from(byte).to_string(),
+        false => format!("\\x{byte:02x}"),
+    };
+    in_repr(text).bytes().map(escape).collect()
 }
 
 /// Returns a text as a string of JSON, without the quotes around it.

@@ -250,6 +250,13 @@ mod tests {
     }
 
     #[test]
+    fn bytes_of_python_and_fields_of_csv_are_hidden() {
+        let masker = masker(&["Grüße\"27"]);
+        assert_eq!(masker.mask(r#"b'Gr\xc3\xbc\xc3\x9fe"27'"#), "b'***'");
+        assert!(masker.is_in_file(r#"ada,"Grüße""27""#.as_bytes()));
+    }
+
+    #[test]
     fn a_line_is_shown_before_the_next_one_begins() {
         let mut masker = masker(&["hunter2"]);
         assert_eq!(&*masker.push(b"the hunter2\n"), b"the ***\n");
