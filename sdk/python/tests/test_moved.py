@@ -84,3 +84,8 @@ def test_new_work_with_an_old_module_is_refused(project, command, line) -> None:
     helper = f"from meson import uniform\ndef fit():\n    {line}"
     project.write({"flow.py": flow, "flow.star": language, "script.py": "import helper", "helper.py": helper})
     assert "cannot import meson.sampling in line 3 of helper.py: it is now" in project.error("mesonctl", *command)
+
+
+def test_unused_file_with_an_old_module_stops_no_command(project) -> None:
+    project.write({"train.py": "print('trained')", "attic/old.py": "from meson.sampling import uniform"})
+    assert "trained" in project.start("mesonctl", "run", "--", "python3", "train.py").stdout

@@ -69,6 +69,8 @@ class Project:
         self._passed: dict[str, set[tuple[Module, str]]] = {}
         # The paths in the copy of the project that a `Script` gets.
         self.copied: set[str] = set()
+        # The commands of all steps, as one text.
+        self._commands = ""
         # The listed files that may name code.
         self._configurations: list[str] = []
         self._own_imports = Finder([], is_live)
@@ -138,7 +140,9 @@ class Project:
             self._add_package(module, path)
             needed += finder.below(f"{module.name}.", module.folders)
         needs = self._needs(module, path)
-        if any(".".join(name.split(".")[:2]) in _stored.MODULES for name in needs["loads"]):
+        # A copy of the project also has files that no step runs.
+        is_used = path not in self.copied or path in self._commands
+        if is_used and any(".".join(name.split(".")[:2]) in _stored.MODULES for name in needs["loads"]):
             _stored.refuse_old_imports(path, [it.node for it in module.statements])
         needed += [found for name in needs["loads"] for found in finder.around(name)]
         needed += finder.computed(module, needs["computed"])
@@ -220,6 +224,7 @@ class Project:
         steps = list(steps_of(definition))
         calls = [self.call_of(step) for step in steps]
         called = {call[0] for call in calls if call}
+        self._commands = json.dumps([step["kind"] for step in steps], ensure_ascii=False)
         for path in sorted(self.bundle.files):
             if path.endswith(".py") and (path in listed or not self._is_live):
                 self.add_file(path)
