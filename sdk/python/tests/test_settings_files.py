@@ -94,7 +94,7 @@ def test_python_without_tomllib_names_tomli(tmp_path: Path, monkeypatch: pytest.
     monkeypatch.setattr("meson._values.toml.sys", SimpleNamespace(version_info=(3, 10), executable="/bin/py"))
     monkeypatch.setitem(sys.modules, "tomli", None)
     assert not is_in_place(tmp_path, b"[project]\nname = 'a'\n")
-    with pytest.raises(MesonError, match=r"pyproject.toml.*/bin/py -m pip install tomli"):
+    with pytest.raises(MesonError, match=r"pyproject.toml.*/bin/py -m pip install --upgrade tomli"):
         is_in_place(tmp_path, SETTING.encode())
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import sys
+from importlib import import_module
+from importlib.util import find_spec
 from typing import Any
 
 from .. import MesonError
@@ -10,16 +12,16 @@ from .. import MesonError
 
 def parse(text: str, file: str) -> dict[str, Any]:
     """Returns the tables of a file. The error for invalid TOML has the line, but not its text, which may be secret."""
+    # Only tomli reads TOML 1.1 on each Python.
+    name = "tomli" if find_spec("tomli") or sys.version_info < (3, 11) else "tomllib"
+    install = f"run `{sys.executable} -m pip install --upgrade tomli`"
     try:
-        if sys.version_info >= (3, 11):
-            import tomllib
-        else:
-            import tomli as tomllib
+        parser = import_module(name)
     except ImportError:
         # The wheel depends on it, but `mesonctl` brings only its own copy of this package.
-        remedy = f"run `{sys.executable} -m pip install tomli`, or use Python 3.11 or later"
-        raise MesonError(f"cannot read {file}: this Python has no parser for TOML; {remedy}") from None
+        raise MesonError(f"cannot read {file}: this Python has no parser for TOML; {install}") from None
     try:
-        return tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise MesonError(f"cannot read {file}: invalid TOML: {error}; correct the file") from None
+        return dict(parser.loads(text))
+    except parser.TOMLDecodeError as error:
+        remedy = f"correct the file; if it is TOML 1.1, {install}"
+        raise MesonError(f"cannot read {file}: invalid TOML: {error}; {remedy}") from None
