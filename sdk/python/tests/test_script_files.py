@@ -113,7 +113,7 @@ def test_failure_keeps_files_and_names_ignored_paths(project):
     project.write({"train.py": script, ".gitignore": "a.log\n/data/\n", "a.log": "", "data/rows": ""})
     id, done = run(project, "--", "python3", "train.py", code=1)
     assert 'File "train.py", line 1' in done.stdout and "leaving out clone/.git" in done.stdout
-    assert "git ignores them: data/, a.log; if the command needs one, add --data" in done.stderr
+    assert "they are ignored by git or private: data/, a.log; if the command needs one, add --data" in done.stderr
     assert fetch(project, id) == {"model": "weights"}
     assert "anyway, set --step to train" in project.error("mesonctl", "alias", "set", "failed@best", id)
 

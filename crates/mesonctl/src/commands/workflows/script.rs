@@ -208,7 +208,7 @@ fn unsent(ignored: &[String], error: &str) -> Option<String> {
     }
     (!paths.is_empty()).then(|| {
         format!(
-            "not sent, because git ignores them: {}; if the command needs one, add --data PATH or --in-place",
+            "not sent, because they are ignored by git or private: {}; if the command needs one, add --data PATH or --in-place",
             paths.join(", ")
         )
     })

@@ -76,5 +76,7 @@ def warn(paths: Collection[str], cause: str) -> None:
         first, *others = sorted(paths)
         more = f", and {len(others) - _NAMED} more" if others[_NAMED:] else ""
         also = f" (also {', '.join(others[:_NAMED])}{more})" if others else ""
-        remedy = "use a secret for a password, or name the file itself in `files` or `data` (--data)"
+        remedy = "name it in `files` or `data` (--data)"
+        if cause == IS_PRIVATE:
+            remedy = "use a secret for a password, or name the file itself in `files` or `data` (--data)"
         warnings.warn(f"{first} is not sent{also}, because {cause}; {remedy}", stacklevel=1)

@@ -51,7 +51,7 @@ pub(crate) struct Answer {
     /// The files that values in the definition refer to.
     #[serde(default)]
     pub(crate) uploads: Vec<PathBuf>,
-    /// For a command: the paths that are not sent, because git ignores them.
+    /// For a command: the paths that are not sent, because git ignores them, or because they are private.
     #[serde(default)]
     pub(crate) ignored: Vec<String>,
     /// For a command: the word that identifies its script.
