@@ -108,6 +108,14 @@ async fn serve(
     }
 }
 
+/// Returns the dangers from steps, for the health. A store whose mount hangs must not delay the start.
+fn protect(config: Config) -> watch::Receiver<Vec<String>> {
+    let (report, dangers) = watch::channel(Vec::new());
+    let texts = move || Vec::from_iter(config.protect().into_iter().map(|it| it.text));
+    tokio::task::spawn_blocking(move || report.send_replace(texts()));
+    dangers
+}
+
 impl Coordinator {
     /// Opens the data, resumes active runs and serves the HTTP API. Meanwhile, [`Starting`] answers requests
     /// with the reason for the delay.
@@ -156,13 +164,7 @@ impl Coordinator {
         options.warnings = [
             vec![certificates.warnings()],
             Vec::from_iter(store_problems.iter().map(store::Problems::subscribe)),
-            vec![
-                warnings,
-                watch::channel(Vec::from_iter(
-                    config.dangers().into_iter().map(|it| it.text),
-                ))
-                .1,
-            ],
+            vec![warnings, protect(config.clone())],
         ]
         .concat();
         options.data = Some(data.clone());

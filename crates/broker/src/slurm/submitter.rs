@@ -60,7 +60,7 @@ impl Submitter {
         exchange().map_err(|error| {
             let name = &self.name;
             io::Error::other(format!(
-                "cannot reach the submitter of the user {name}: {error}; on this machine, run `systemctl start mesond-submitter@{name}`"
+                "cannot reach the submitter of the user {name}: {error}; on this machine, run `systemctl start mesond-submitter@{name}`, whose `--for` must name the user of the coordinator"
             ))
         })
     }

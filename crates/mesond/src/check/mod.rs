@@ -142,8 +142,8 @@ async fn check_stores(
     if let Err(error) = &founds {
         report.part("start", vec![format!("{error:#}")]);
     }
-    for danger in config.dangers() {
-        match danger.is_unasked && matches!(founds, Ok(true)) {
+    for danger in config.protect() {
+        match !danger.is_chosen && matches!(founds, Ok(true)) {
             true => report.part("users", vec![danger.text]),
             // An existing cluster must be able to replace a machine.
             false => warn("users", &danger.text),

@@ -1,19 +1,23 @@
 //! Decides what the steps of each pool can read: the files of the coordinator, and those of other owners.
 
 use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
 
 use meson_api::Separation;
+use meson_certs::INTERMEDIATE_KEY;
 
 use super::{AnyPool, Config};
 use crate::system;
 
 const GUIDE: &str = "see docs/operations/security.md#isolation-of-steps";
 
-/// A pool whose steps can read the cluster's secret.
+/// A way in which steps can read what belongs to the coordinator.
 pub(crate) struct Danger {
     pub(crate) text: String,
-    /// Whether the configuration does not name the user of these steps.
-    pub(crate) is_unasked: bool,
+    /// Whether the steps run as root. No default leads to that, so it is the operator's choice.
+    pub(crate) is_chosen: bool,
 }
 
 /// The users of the steps in a pool of Mesos or Slurm.
@@ -64,7 +68,7 @@ impl AnyPool {
         if let Self::Kubernetes(pool) = self {
             return (pool.spark_account.is_some() && pool.has_this_pod()).then(|| Danger {
                 text: format!("{start}: `spark_account` is in the namespace of the coordinators; give the pool its own namespace, and {GUIDE}"),
-                is_unasked: true,
+                is_chosen: false,
             });
         }
         let users = self.users()?;
@@ -73,7 +77,7 @@ impl AnyPool {
             text: format!(
                 "{start}: they run as {user}, and the coordinator as {coordinator}; give the pool another `user`, and {GUIDE}"
             ),
-            is_unasked: users.usual.is_none(),
+            is_chosen: user == "root",
         })
     }
 
@@ -90,7 +94,9 @@ impl AnyPool {
             }
             (None, _) => {
                 alone.extend(self.users()?.alone());
-                format!("give the owner a user of its own in `users` of that pool, and {GUIDE}")
+                format!(
+                    "give the owner a user of its own in `users` of that pool, which no other owner has, and {GUIDE}"
+                )
             }
         };
         Some(Separation {
@@ -101,6 +107,15 @@ impl AnyPool {
     }
 }
 
+/// Takes all rights from the users outside of the group of a path. Returns whether they have none.
+fn close(path: &Path) -> bool {
+    let mode = fs::metadata(path).map_or(0, |it| it.mode());
+    // If all users may write to it, coordinators with different users may depend on that.
+    let may_close = mode & 0o002 == 0;
+    mode & 0o007 == 0
+        || (may_close && fs::set_permissions(path, Permissions::from_mode(mode & !0o007)).is_ok())
+}
+
 impl Config {
     /// Returns no pool for a personal coordinator, and for one whose callers are all admins.
     fn pools_of_several_authors(&self) -> impl Iterator<Item = &AnyPool> {
@@ -108,11 +123,31 @@ impl Config {
         self.pools.iter().filter(move |_| has_authors)
     }
 
-    pub(crate) fn dangers(&self) -> Vec<Danger> {
-        let own = system::user_name();
-        self.pools_of_several_authors()
-            .filter_map(|it| it.danger(&own))
-            .collect()
+    /// Closes the coordinator's files to other users, and returns the dangers that are left.
+    pub(crate) fn protect(&self) -> Vec<Danger> {
+        let (own, pools) = (system::user_name(), || self.pools_of_several_authors());
+        let mut dangers = Vec::from_iter(pools().filter_map(|it| it.danger(&own)));
+        // A Pod sees no file of the coordinator's machine.
+        if pools().any(|it| it.users().is_some()) {
+            let stores = self
+                .store
+                .all()
+                .filter_map(|it| it.url.strip_prefix("file://"));
+            let key = self
+                .cluster
+                .as_ref()
+                .map(|it| it.certificates.join(INTERMEDIATE_KEY));
+            let paths = stores
+                .map(PathBuf::from)
+                .chain([self.node.data.clone()])
+                .chain(self.secret_file())
+                .chain(key);
+            dangers.extend(paths.filter(|it| !close(it)).map(|path| Danger {
+                text: format!("steps may read {}, because it is open to all users; give it to {own}, and run `chmod o=` on it", path.display()),
+                is_chosen: false,
+            }));
+        }
+        dangers
     }
 
     pub(super) fn separations(&self) -> Vec<Separation> {
@@ -135,15 +170,25 @@ mod tests {
 
     #[test]
     fn steps_with_the_rights_of_the_coordinator_are_a_danger() {
-        for (users, is_unasked) in [
-            ("", Some(true)),
+        for (users, is_chosen) in [
+            ("", Some(false)),
             ("user = 'meson'", Some(false)),
-            ("user = 'root'", Some(false)),
+            ("user = 'root'", Some(true)),
             ("user = 'steps'\nusers.ml = 'meson'", Some(false)),
             ("user = 'steps'\nusers.ml = 'ml'", None),
         ] {
             let danger = pool(&format!("{MESOS}{users}")).danger("meson");
-            assert_eq!(danger.map(|it| it.is_unasked), is_unasked, "{users}");
+            assert_eq!(danger.map(|it| it.is_chosen), is_chosen, "{users}");
+        }
+    }
+
+    #[test]
+    fn folder_is_closed_unless_all_users_write_to_it() {
+        let folder = tempfile::tempdir().unwrap();
+        for (before, after) in [(0o755, 0o750), (0o700, 0o700), (0o777, 0o777)] {
+            fs::set_permissions(&folder, Permissions::from_mode(before)).unwrap();
+            assert_eq!(close(folder.path()), after != 0o777);
+            assert_eq!(fs::metadata(&folder).unwrap().mode() & 0o777, after);
         }
     }
 

@@ -57,9 +57,6 @@ pub(super) async fn create(
     {
         create_private(host, folder)?;
     }
-    for folder in layout.stores.iter().chain([&layout.data]) {
-        close_to_others(host, folder)?;
-    }
     // The next machine looks for this file.
     for folder in layout.stores.iter().filter(|_| is_first) {
         let is_empty =
@@ -76,18 +73,6 @@ pub(super) async fn create(
         }
     }
     Ok(())
-}
-
-/// Keeps steps out of a folder that the operator has created.
-fn close_to_others(host: &Host, folder: &Path) -> anyhow::Result<()> {
-    let mode = host.as_user(|| fs::metadata(folder).map_or(0, |it| it.mode()))?;
-    let step = format!("close the folder {} to other users", folder.display());
-    if mode & 0o007 == 0 || !host.begins(&step) {
-        return Ok(());
-    }
-    let close = || fs::set_permissions(folder, PermissionsExt::from_mode(mode & !0o007));
-    let closed = host.as_user(close)?.or_else(|_| close());
-    closed.map_err(|error| refusal(format!("cannot {step}: {error}; on its file server, give it to the user of the coordinator, with the mode 700")))
 }
 
 /// Gives the user a new folder, or an empty one of root, such as a mount point.

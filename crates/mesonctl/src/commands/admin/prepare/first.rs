@@ -141,7 +141,7 @@ impl Choices {
         for (flag, user) in [("--user", self.user()), ("--step-user", self.step_user())] {
             if !meson_core::ids::is_name(&user.replace('.', "_")) || user == "root" {
                 return Err(format!(
-                    "invalid {flag} {user:?}; name a user other than root"
+                    "invalid {flag} {user:?}; name a user other than root, with letters, digits, `-`, `_` and `.`"
                 ));
             }
         }
