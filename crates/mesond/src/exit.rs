@@ -30,8 +30,8 @@ fn is_misconfigured(error: &anyhow::Error) -> bool {
     error.is::<ConfigError>()
         || error.is::<SecretError>()
         || error.is::<NeedsRestore>()
- || error.is::<OldMember>()
-|| Unusable::of(error).is_some()
+        || error.is::<OldMember>()
+        || Unusable::of(error).is_some()
         // After a boot, the clock may be wrong for a moment.
         || matches!(error.downcast_ref(), Some(cert) if !matches!(cert, CertError::NotValidYet { .. }))
         || matches!(

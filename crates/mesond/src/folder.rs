@@ -2,10 +2,10 @@
 //!
 //! What a node has concluded about its data holds only for the folder that it has looked at.
 
-use std::fs::{self, DirBuilder, File, Metadata};
+use std::fs::{self, File, Metadata, Permissions};
 use std::future::poll_fn;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::task::Poll;
 use std::time::Duration;
@@ -45,9 +45,12 @@ impl DataFolder {
     /// Creates the folder if it is missing.
     pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
         // Steps of other users may run on this machine.
-        let private = || DirBuilder::new().recursive(true).mode(0o700).create(path);
-        let handle = fs::create_dir_all(path.parent().unwrap_or(path))
-            .and_then(|()| private())
+        let is_new = !path.exists();
+        let handle = fs::create_dir_all(path)
+            .and_then(|()| match is_new {
+                true => fs::set_permissions(path, Permissions::from_mode(0o700)),
+                false => Ok(()),
+            })
             .and_then(|()| File::open(path))
             .with_context(|| format!("cannot create the data folder {}", path.display()))?;
         Ok(Self {
