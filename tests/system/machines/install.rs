@@ -182,10 +182,12 @@ fn steps_get_their_own_user_while_they_run(fleet: &Fleet, prepare: &str, install
     let cancelled = start_waiting("meson-step");
     fleet.types(&format!("mesonctl cancel {cancelled}"));
     fleet.awaits(&format!("mesonctl status {cancelled}"), "cancelled");
-    // Workers wait for some seconds. No job and no folder stays.
-    let left = "squeue --noheader; find /shared/meson/spool -name '*.a.1'";
+    // Slurm can keep a job from before the power cut for much longer.
+    let left = format!(
+        "squeue --noheader --name {earlier}.a.1,{cancelled}.a.1; find /shared/meson/spool -name '*.a.1'"
+    );
     wait_for("nothing is left", DEADLINE, || {
-        run(fleet.on(NODES[0]), left).is_empty().then_some(())
+        run(fleet.on(NODES[0]), &left).is_empty().then_some(())
     });
 }
 
