@@ -9,13 +9,14 @@ const SYSTEM_TESTS: &str = "meson-tests";
 const CHAOS: &str = "meson-chaos";
 
 /// The tests that read the manual, each as a package and the start of their names.
-const READERS_OF_DOCUMENTS: [(&str, &str); 10] = [
+const READERS_OF_DOCUMENTS: [(&str, &str); 11] = [
     ("meson-api", ""),
     ("meson-dsl", ""),
     ("mesonctl", ""),
     ("mesond", ""),
     (CHAOS, "combinations::"),
     (SYSTEM_TESTS, "documents::"),
+    (SYSTEM_TESTS, "helm::"),
     (SYSTEM_TESTS, "operations::disasters::"),
     // The first module reads it for the other two.
     (SYSTEM_TESTS, "machines::fleet::"),
