@@ -88,7 +88,7 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
     let ahead = Arc::clone(&start.clock);
     let machine = move || Timestamp(exact.now().0.saturating_add_signed(ahead.load(SeqCst)));
     let node = NodeId::new(start.node);
-    let clock = cluster_clock(machine, node, &options.members, &*start.link).await;
+    let clock = cluster_clock(machine, &start.data, node, &options.members, &*start.link).await;
     // With a short log, other nodes often need a snapshot.
     let entries = if start.seed.is_multiple_of(2) {
         50
@@ -101,6 +101,7 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
         shards: (stored.as_ref()).map_or(first_shards, Topology::shards_to_open),
         start_mode,
         incarnation,
+        may_lead: clock.agreed(),
         snapshots: SnapshotPolicy {
             every_entries: entries,
             every_log_bytes: 1 << 20,
@@ -124,6 +125,7 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
         panic!("the secret is too short");
     };
     let runtime = Handle::current().id();
+    let cluster_clock = Arc::clone(&clock);
     let clock = move || {
         let is_own = Handle::try_current().is_ok_and(|it| it.id() == runtime);
         assert!(
@@ -133,6 +135,7 @@ async fn work(start: &Start, cluster: Cluster) -> Result<(), BootstrapError> {
         clock.now()
     };
     let mut options = EngineOptions::new(clock, start.seed, secret);
+    options.cluster_clock = Some(cluster_clock);
     options.spawners = vec![Arc::new(Thread::current())];
     options.region = start.region(start.node).to_owned();
     options.topology = stored.or(founded);

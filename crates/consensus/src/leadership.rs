@@ -20,7 +20,8 @@ pub struct Leadership {
     pub term: Term,
     pub leader: Option<NodeId>,
     /// This node leads the shard, and its state is complete: it has applied the first entry of its
-    /// own term, and so everything that earlier leaders committed.
+    /// own term, and so everything that earlier leaders committed. See also
+    /// [`Options::may_lead`](crate::Options::may_lead).
     pub local: bool,
 }
 
@@ -33,20 +34,24 @@ pub(crate) async fn follow(
     shard: ShardId,
     mut server: ServerMetricsWatch,
     mut applied_term: watch::Receiver<u64>,
+    mut may_lead: watch::Receiver<bool>,
     mut closing: watch::Receiver<bool>,
     failures: FailureReport,
-    out: &watch::Sender<Leadership>,
-    changes: &AtomicU64,
+    (out, changes): (&watch::Sender<Leadership>, &AtomicU64),
 ) {
     let mut last = None;
     loop {
         let next = {
             let server = server.borrow_and_update();
             let term = term_of(&server);
+            let is_allowed =
+                *may_lead.borrow_and_update() || server.membership_config.voter_ids().count() == 1;
             Leadership {
                 term: Term::new(term),
                 leader: server.current_leader.map(NodeId::new),
-                local: is_leader(&server) && *applied_term.borrow_and_update() == term,
+                local: is_leader(&server)
+                    && *applied_term.borrow_and_update() == term
+                    && is_allowed,
             }
         };
         if next.leader.is_some() && last != Some((next.term, next.leader)) {
@@ -65,6 +70,7 @@ pub(crate) async fn follow(
             _ = closing.wait_for(|closing| *closing) => break,
             changed = server.changed() => changed.is_ok(),
             changed = applied_term.changed() => changed.is_ok(),
+            Ok(()) = may_lead.changed() => true,
         };
         if !open {
             if !*closing.borrow() {

@@ -40,6 +40,8 @@ pub struct Options {
     pub limits: Limits,
     pub timing: Timing,
     pub network: Arc<dyn Network>,
+    /// While it is false, the node [leads](crate::Leadership::local) only the shards whose only voter it is.
+    pub may_lead: watch::Receiver<bool>,
     /// For tests of power loss: a file into which the node writes after each fsync how much of the
     /// journal is on disk. It contains the number in the journal's file name and the file's length
     /// before the fsync, as two big-endian `u64`. (If the database begins another journal file, this
@@ -67,6 +69,7 @@ impl Options {
             limits: Limits::default(),
             timing: Timing::single_node(),
             network: Arc::new(NoNetwork),
+            may_lead: watch::channel(true).1,
             track_synced: None,
             write_delay: None,
         }

@@ -156,10 +156,10 @@ impl Host {
                 self.shard,
                 started.replica.raft.server_metrics(),
                 started.applied_term.clone(),
+                self.options.may_lead.clone(),
                 self.closing.clone(),
                 failures.clone(),
-                &leadership,
-                &self.leader_changes,
+                (&leadership, &self.leader_changes),
             );
             let erasure = tokio::select! {
                 biased;

@@ -44,6 +44,7 @@ pub use cluster::shape::{check_groups, check_members, losses};
 pub use cluster::time::cluster_clock;
 pub use cluster::upgrade::{OldMember, refuse_old_members};
 pub use cluster::{bootstrap, files, identity, settings, standby};
+pub use foundation::cluster_clock::ClusterClock;
 pub use foundation::coordinators::{Coordinators, PeerLink, PeerTraffic};
 pub use foundation::error::{EngineError, ErrorKind};
 pub use foundation::layout::{Group, Layout, ShardKey};

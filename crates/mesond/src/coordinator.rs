@@ -229,11 +229,11 @@ impl Coordinator {
         let mut raft = match (&member, &config.cluster) {
             (Some(member), Some(cluster)) => {
                 options.peers = member.link();
-                let raft;
+                let mut raft;
                 (topology, raft) = member.prepare(&config, cluster, &starting).await?;
                 let own = NodeId::new(config.node.id);
                 let (clock, is_replaced, members) = tokio::join!(
-                    cluster_clock(system::now, own, &raft.members, &*options.peers),
+                    cluster_clock(system::now, data, own, &raft.members, &*options.peers),
                     is_replaced(own, &topology, &*options.peers),
                     refuse_old_members(&*options.peers)
                 );
@@ -241,7 +241,9 @@ impl Coordinator {
                 if is_replaced {
                     return Err(Unusable::Damaged(REPLACED.to_owned()).into());
                 }
-                options.clock = Arc::new(clock);
+                raft.may_lead = clock.agreed();
+                options.cluster_clock = Some(Arc::clone(&clock));
+                options.clock = clock;
                 raft
             }
             _ => single,

@@ -11,7 +11,7 @@
 //! * [`Cluster`]: gives all layers above access to the replicas, the options and the peers.
 //! * [`wire`]: requests between coordinators and their encoding; [`checks`]: those that verify data.
 //! * [`peer_table`]: the last reported state of each coordinator; [`monitor`]: keeps it up to date.
-//! * [`bootstrap`]: decides how a node without data starts; [`time`]: compares its clock with the others.
+//! * [`bootstrap`]: decides how a node without data starts; [`time`]: agrees on the time with the others.
 //! * [`standby`]: what a node does whose data cannot be used; [`history`]: what it answers meanwhile.
 //! * [`placement`]: selects the leader of a shard; [`upgrade`]: compares the releases of the members.
 //! * [`leaders`]: the leader of each shard; [`stall`]: watches the disk of this node; [`space`]: its reserve.
@@ -72,6 +72,7 @@ use self::peer_table::Lead;
 pub(crate) use self::peer_table::{NodeState, PeerTable};
 use self::stall::DiskState;
 use self::topology::Known;
+use crate::foundation::cluster_clock::ClusterClock;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::metrics::Metrics;
@@ -191,6 +192,18 @@ impl Cluster {
         self.inner.options.clock.now()
     }
 
+    /// Returns the time of the machine's clock, which may be wrong.
+    fn machine_time(&self) -> Timestamp {
+        let clock = self.options().cluster_clock.as_ref();
+        clock.map_or_else(|| self.now(), |it| it.machine_time())
+    }
+
+    /// Returns the clock while this node has not agreed on the time with the others.
+    pub(crate) fn doubtful_clock(&self) -> Option<&ClusterClock> {
+        let clock = self.options().cluster_clock.as_deref();
+        clock.filter(|it| !it.has_agreed() && !other_nodes(self).is_empty())
+    }
+
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.inner.metrics
     }
@@ -305,6 +318,7 @@ impl Cluster {
         let alone = details
             .iter()
             .filter(|(_, it)| !has_majority(&it.voters, &links));
+        let clock = self.options().cluster_clock.as_ref();
         NodeState {
             draining: *self.peer_table().draining().borrow(),
             leads: details.keys().copied().collect(),
@@ -323,7 +337,9 @@ impl Cluster {
             shards: u16::try_from(self.consensus().shards().len()).unwrap_or(u16::MAX),
             version: machine::RELEASE.to_owned(),
             knows: self.options().newest_version,
-            clock: self.now(),
+            clock: self.machine_time(),
+            agreed_time: clock.is_some_and(|it| it.has_agreed()).then(|| self.now()),
+            passed_time: clock.filter(|it| !it.has_agreed()).map(|it| it.passed()),
         }
     }
 

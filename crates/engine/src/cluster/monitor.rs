@@ -14,12 +14,12 @@ use super::placement::{Voter, position_of, successor};
 use super::stall::{self, DiskState};
 use super::topology::{self, LOOK_DURING_CHANGE};
 use super::wire::fetch_state;
-use super::{Cluster, other_nodes};
+use super::{Cluster, other_nodes, time};
 use crate::machine;
 
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while the disks may reach their reserve within a second.
-const FETCH_NEAR_RESERVE: Duration = Duration::from_millis(100);
+/// The same while the disks may reach their reserve within a second, or this node waits for the time of the others.
+const FETCH_URGENTLY: Duration = Duration::from_millis(100);
 /// A node gets leadership when it has been up for this time.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// A node gets leadership only if it replies within this time.
@@ -40,6 +40,7 @@ pub(crate) async fn run(cluster: Cluster) {
         () = follow_peers(cluster.clone()) => {}
         () = stall::watch(&cluster) => {}
         () = topology::follow(&cluster) => {}
+        () = time::keep(&cluster) => {}
     }
 }
 
@@ -57,8 +58,8 @@ async fn follow_peers(cluster: Cluster) {
                 let _ = tokio::time::timeout(REPLICA_TIMEOUT, update_versions(&cluster)).await;
                 if cluster.peer_table().version().is_none() && other_nodes(&cluster).is_empty() {
                     fetch.reset_after(FIRST_VERSION_INTERVAL);
-                } else if cluster.is_near_reserve() {
-                    fetch.reset_after(FETCH_NEAR_RESERVE);
+                } else if cluster.is_near_reserve() || cluster.doubtful_clock().is_some() {
+                    fetch.reset_after(FETCH_URGENTLY);
                 } else if cluster.topology().is_changing() {
                     fetch.reset_after(LOOK_DURING_CHANGE);
                 }
@@ -105,11 +106,15 @@ pub(crate) async fn states_of(
 
 async fn fetch_states(cluster: &Cluster) {
     let fetched = other_nodes(cluster).into_iter().map(|node| async move {
-        let (sent_at, asked) = (cluster.now(), Instant::now());
+        let (sent_at, asked) = (cluster.machine_time(), Instant::now());
         // A node without a reply expires in the table.
         if let Ok(state) = fetch_state(cluster.peers(), node, FETCH_INTERVAL).await {
+            let clock = cluster.options().cluster_clock.as_ref();
+            if let Some((clock, reading)) = clock.zip(time::reading(&state, asked)) {
+                clock.hear(node, reading, &cluster.consensus().members().borrow());
+            }
             // The other node read its clock after about half of the round trip.
-            let half = units::Duration(cluster.now().since(sent_at).0 / 2);
+            let half = units::Duration(cluster.machine_time().since(sent_at).0 / 2);
             let table = cluster.peer_table();
             table.update(node, state, sent_at.after(half));
         } else if let Some(left) = FETCH_INTERVAL
@@ -121,6 +126,9 @@ async fn fetch_states(cluster: &Cluster) {
         }
     });
     futures::future::join_all(fetched).await;
+    if let Some(clock) = &cluster.options().cluster_clock {
+        clock.steer(&cluster.consensus().members().borrow());
+    }
 }
 
 /// Reads the cluster version, and [sets](machine::begin) it in the shards that this node leads. A node without a

@@ -35,8 +35,14 @@ pub(crate) struct NodeState {
     pub(crate) version: String,
     /// The newest cluster version that its release supports.
     pub(crate) knows: ClusterVersion,
-    /// The current time of its clock.
+    /// The time of its machine's clock.
     pub(crate) clock: Timestamp,
+    /// The time that it uses. `None`: it has not agreed on one with other coordinators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) agreed_time: Option<Timestamp>,
+    /// Until then, an agreed time from before its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) passed_time: Option<Timestamp>,
     /// More about each shard in `leads`.
     #[serde(default)]
     pub(crate) details: BTreeMap<u16, Lead>,
@@ -132,7 +138,7 @@ struct Absence {
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     pub(crate) state: NodeState,
-    /// Its clock minus the clock of this coordinator.
+    /// The clock of its machine minus that of this one.
     pub(crate) clock_ahead_ms: i64,
     pub(crate) up_for: Duration,
 }
@@ -193,7 +199,7 @@ impl PeerTable {
             .collect()
     }
 
-    /// Stores a state that was just received. `own_clock` is the time of this coordinator's clock
+    /// Stores a state that was just received. `own_clock` is the time of this machine's clock
     /// when the other coordinator read its own.
     pub(crate) fn update(&self, node: NodeId, state: NodeState, own_clock: Timestamp) {
         let clock_ahead_ms =
@@ -211,7 +217,7 @@ impl PeerTable {
         if differs(clock_ahead_ms) && !old.is_some_and(|old| differs(old.clock_ahead_ms)) {
             tracing::warn!(
                 %node, ahead_ms = clock_ahead_ms,
-                "the clock of another coordinator differs; step timeouts will shift when leadership moves"
+                "the clock of another coordinator differs; synchronize the clocks of the machines"
             );
         }
         let entry = Entry {
@@ -273,7 +279,7 @@ impl PeerTable {
     }
 
     /// Returns whether a leader has reported that it reaches no majority of a shard.
-    pub(super) fn lacks_majority(&self, leader: NodeId, shard: ShardId) -> bool {
+    pub(crate) fn lacks_majority(&self, leader: NodeId, shard: ShardId) -> bool {
         self.peers()
             .get(&leader)
             .is_some_and(|it| it.state.without_majority.contains(&shard.get()))

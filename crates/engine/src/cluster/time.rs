@@ -1,95 +1,78 @@
-//! Chooses the time with which a coordinator starts.
-//!
-//! After a boot, the clock of a machine can be wrong by hours. A leader with this time would start scheduled runs too
-//! early, and end running steps with a timeout. So a coordinator first compares its clock with those of the others.
+//! Gives the [`ClusterClock`] the reports of the other coordinators, and keeps its time for the next start.
 
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::{FuturesUnordered, Stream, StreamExt};
+use futures::stream::{FuturesUnordered, StreamExt};
 use meson_consensus::{Members, NodeId};
-use meson_core::units::Timestamp;
+use meson_core::clock::Clock;
+use meson_core::units::{self, Timestamp};
+use tokio::time::{Instant, sleep};
 
 use super::wire::fetch_state;
-use crate::foundation::clock::SteadyClock;
+use super::{Cluster, NodeState, files};
+use crate::foundation::clock::{SteadyClock, TokioClock};
+use crate::foundation::cluster_clock::{ClusterClock, Reading};
 use crate::foundation::coordinators::Coordinators;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Two clocks agree if they differ by less. The delay of an answer is part of the difference.
-const TOLERANCE_MS: u64 = 5_000;
+/// Has a recent agreed time. A node can do without it.
+const FILE: &str = "time.json";
+const KEEP_EVERY: Duration = Duration::from_secs(60);
 
-/// Returns the clock for a coordinator that starts. If the machine's clock is wrong, it begins with the time of the other
-/// members, as if the machine's clock had jumped.
+/// Returns the clock for a coordinator that starts. It has agreed on the time if the members that run now are enough for that.
 pub async fn cluster_clock(
     machine: impl Fn() -> Timestamp + Send + Sync + 'static,
+    data: &Path,
     own: NodeId,
     members: &Members,
     peers: &dyn Coordinators,
-) -> SteadyClock {
-    let ask = |node| {
-        let machine = &machine;
-        async move {
-            let state = fetch_state(peers, node, ANSWER_TIMEOUT).await.ok()?;
-            state.clock.0.checked_signed_diff(machine().0)
-        }
-    };
+) -> Arc<ClusterClock> {
+    let passed = files::read(&data.join(FILE)).ok().flatten();
+    let steady = SteadyClock::following(machine);
+    let clock = Arc::new(ClusterClock::new(steady, Timestamp(passed.unwrap_or(0))));
     let others = members.keys().copied().filter(|node| *node != own);
-    let by_ms = correction(others.map(ask).collect::<FuturesUnordered<_>>()).await;
-    if by_ms != 0 {
-        tracing::warn!(
-            ahead_ms = -by_ms,
-            "the machine's clock differs from the other coordinators; starting with their time"
-        );
-    }
-    let now = Timestamp(machine().0.saturating_add_signed(by_ms));
-    SteadyClock::starting_at(now, machine)
-}
-
-/// Returns the milliseconds to add to the machine's clock. Each answer tells how far another clock is ahead of it.
-///
-/// The machine's clock is wrong if no other clock agrees with it, and at least two answers exist, which all agree.
-async fn correction(mut answers: impl Stream<Item = Option<i64>> + Unpin) -> i64 {
-    let agree = |a: i64, b: i64| a.abs_diff(b) < TOLERANCE_MS;
-    let mut others = Vec::new();
-    while let Some(answer) = answers.next().await {
-        if answer.is_some_and(|ahead| agree(ahead, 0)) {
-            return 0;
-        }
-        others.extend(answer);
-    }
-    others.sort_unstable();
-    match others[..] {
-        // The latest time has the shortest delay.
-        [earliest, .., latest] if agree(earliest, latest) => latest,
-        _ => 0,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::{FutureExt, stream};
-
-    use super::*;
-
-    const HOUR: i64 = 3_600_000;
-
-    #[test]
-    fn only_two_equal_clocks_correct_the_machine() {
-        for (answers, expected) in [
-            (vec![Some(HOUR), Some(HOUR - 40)], HOUR),
-            (vec![Some(-HOUR), None, Some(-HOUR)], -HOUR),
-            (vec![Some(HOUR), None], 0),
-            (vec![Some(HOUR), Some(2 * HOUR)], 0),
-            (vec![Some(HOUR), Some(HOUR), Some(-40)], 0),
-            (vec![], 0),
-        ] {
-            let by_ms = correction(stream::iter(answers.clone())).now_or_never();
-            assert_eq!(by_ms, Some(expected), "{answers:?}");
+    let mut answers = FuturesUnordered::from_iter(others.map(|node| async move {
+        let asked = Instant::now();
+        (node, fetch_state(peers, node, ANSWER_TIMEOUT).await, asked)
+    }));
+    while !clock.has_agreed()
+        && let Some((node, state, asked)) = answers.next().await
+    {
+        if let Some(reading) = state.ok().and_then(|it| reading(&it, asked)) {
+            clock.hear(node, reading, members);
         }
     }
+    clock
+}
 
-    #[test]
-    fn correct_clock_does_not_wait_for_a_node_that_is_down() {
-        let answers = stream::iter([Some(3)]).chain(stream::pending());
-        assert_eq!(correction(answers).now_or_never(), Some(0));
+/// Returns what the clocks of a report show now. `None`: this process was paused since it has `asked`, so that is unknown.
+pub(super) fn reading(state: &NodeState, asked: Instant) -> Option<Reading> {
+    let round_trip = Some(asked.elapsed()).filter(|it| *it <= 2 * ANSWER_TIMEOUT)?;
+    // The other node read its clocks after about half of the round trip.
+    let age = units::Duration(u64::try_from(round_trip.as_millis() / 2).ok()?);
+    let running = |time: Timestamp| TokioClock::starting_at(time.after(age));
+    Some(Reading {
+        machine: running(state.clock),
+        agreed: state.agreed_time.map(running),
+        passed: state.passed_time.unwrap_or_default(),
+    })
+}
+
+/// Writes the agreed time to the data folder again and again. Never returns.
+pub(super) async fn keep(cluster: &Cluster) {
+    let options = cluster.options();
+    let (Some(clock), Some(data)) = (&options.cluster_clock, &options.data) else {
+        return std::future::pending().await;
+    };
+    clock.was_right().await;
+    loop {
+        let (path, now) = (data.join(FILE), clock.now().0);
+        let written = meson_consensus::blocking(move || files::write(&path, &now));
+        if let Ok(Err(error)) = written.await {
+            tracing::debug!(%error, "cannot keep the time for the next start");
+        }
+        sleep(KEEP_EVERY).await;
     }
 }

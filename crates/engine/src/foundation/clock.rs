@@ -1,6 +1,6 @@
 //! Clocks for wall time. Timers use tokio's time. A simulator can control both.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use meson_core::clock::Clock;
 use meson_core::units::{Duration, Timestamp};
@@ -35,7 +35,7 @@ impl Clock for TokioClock {
 /// slower until it shows the same time as the machine's clock. It never goes back.
 ///
 /// Without it, a jump of the machine's clock by hours would end all running steps with a timeout,
-/// or delay retries for hours.
+/// or delay retries for hours. In a cluster, a [`ClusterClock`](super::cluster_clock::ClusterClock) steers it.
 pub struct SteadyClock {
     machine: Box<dyn Fn() -> Timestamp + Send + Sync>,
     state: Mutex<State>,
@@ -48,6 +48,8 @@ struct State {
     read_at: tokio::time::Instant,
     /// The latest time that was returned.
     latest: Timestamp,
+    /// Takes the place of the machine's clock.
+    substitute: Option<TokioClock>,
     /// The clocks differ, and a warning was logged.
     differs: bool,
 }
@@ -61,45 +63,63 @@ const MAX_DIFFERENCE: std::time::Duration = std::time::Duration::from_secs(1);
 impl SteadyClock {
     /// Returns a clock that shows the current time of `machine` and follows it.
     pub fn following(machine: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
-        Self::starting_at(machine(), machine)
+        Self {
+            state: Mutex::new(State::at(machine())),
+            machine: Box::new(machine),
+        }
     }
 
-    /// Returns a clock that shows `now`, and follows `machine` from there.
-    pub(crate) fn starting_at(
-        now: Timestamp,
-        machine: impl Fn() -> Timestamp + Send + Sync + 'static,
-    ) -> Self {
+    pub(super) fn machine_time(&self) -> Timestamp {
+        (self.machine)()
+    }
+
+    /// Jumps to a time, which may be earlier.
+    pub(super) fn set(&self, now: Timestamp) {
+        *self.state() = State::at(now);
+    }
+
+    /// Follows another clock from now on, or with `None` the machine's clock again.
+    pub(super) fn follow(&self, substitute: Option<TokioClock>) {
+        self.state().substitute = substitute;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // A panic while the lock was held leaves a valid state.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn at(now: Timestamp) -> Self {
         Self {
-            machine: Box::new(machine),
-            state: Mutex::new(State {
-                shown_us: now.0.saturating_mul(1_000),
-                read_at: tokio::time::Instant::now(),
-                latest: now,
-                differs: false,
-            }),
+            shown_us: now.0.saturating_mul(1_000),
+            read_at: tokio::time::Instant::now(),
+            latest: now,
+            substitute: None,
+            differs: false,
         }
     }
 }
 
 impl Clock for SteadyClock {
     fn now(&self) -> Timestamp {
-        // A panic while the lock was held leaves a valid state.
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
         let elapsed = state.read_at.elapsed();
         let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let mut now_us = state.shown_us.saturating_add(elapsed_us);
         if elapsed >= READ_INTERVAL {
-            let machine_us = (self.machine)().0.saturating_mul(1_000);
-            let difference_us = machine_us.abs_diff(now_us);
+            let goal = state.substitute.map_or_else(&self.machine, |it| it.now());
+            let goal_us = goal.0.saturating_mul(1_000);
+            let difference_us = goal_us.abs_diff(now_us);
             let differs = u128::from(difference_us) > MAX_DIFFERENCE.as_micros();
             if differs && !state.differs {
                 tracing::warn!(
                     by_ms = difference_us / 1_000,
-                    forward = machine_us > now_us,
+                    forward = goal_us > now_us,
                     "the machine's clock jumped; adjusting slowly"
                 );
             }
-            now_us = towards(now_us, machine_us, elapsed_us / 10);
+            now_us = towards(now_us, goal_us, elapsed_us / 10);
             state.differs = differs;
             state.shown_us = now_us;
             state.read_at += elapsed;

@@ -6,12 +6,14 @@
 //!   passes the network; [`notifier`]: the same for the targets of notifications.
 //! * [`layout`]: assigns runs, artifacts, bundles and pools to shards. [`topology`]: the layout as replicated state.
 //! * [`places`]: the pools and stores in the topology.
-//! * [`clock`]: wall time without jumps; [`metrics`]: counters in Prometheus's format.
+//! * [`clock`]: wall time without jumps; [`cluster_clock`]: the same for a cluster.
+//! * [`metrics`]: counters in Prometheus's format.
 //! * [`supervision`]: runs and restarts lasting tasks.
 //!
 //! This layer imports nothing from the rest of the crate.
 
 pub mod clock;
+pub(crate) mod cluster_clock;
 pub(crate) mod coordinators;
 pub mod error;
 pub(crate) mod layout;

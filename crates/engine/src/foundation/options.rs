@@ -20,6 +20,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
+use super::cluster_clock::ClusterClock;
 use super::coordinators::{Coordinators, NoPeers};
 use super::layout::Group;
 use super::notifier::{LogNotifier, Notifier};
@@ -32,6 +33,8 @@ pub struct EngineOptions {
     pub spawners: Vec<Arc<dyn Spawner>>,
     /// Wall time.
     pub clock: SharedClock,
+    /// The source of `clock` in a cluster. `None`: this node does not compare its time with others.
+    pub cluster_clock: Option<Arc<ClusterClock>>,
     /// Seed of run ids and back-off jitter.
     pub seed: u64,
     /// Signs the tokens of attempts.
@@ -271,6 +274,7 @@ impl EngineOptions {
         Self {
             spawners: vec![Arc::new(LocalSpawner)],
             clock: Arc::new(clock),
+            cluster_clock: None,
             seed,
             secret,
             coordinators: Vec::new(),

@@ -164,6 +164,7 @@ impl Node {
         until: Instant,
         last_error: &mut Option<EngineError>,
     ) -> Result<C::Reply, EngineError> {
+        self.await_time(shard, C::ACTION, last_error).await?;
         let shard_id = shard.id().get();
         let request = || {
             let call = LeaderCall::Shard {
@@ -189,6 +190,26 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Holds a call back until this node has agreed on the time. Fails if its time was wrong, because the call may contain it.
+    async fn await_time(
+        &self,
+        shard: &Shard,
+        action: &'static str,
+        last_error: &mut Option<EngineError>,
+    ) -> Result<(), EngineError> {
+        let needs_others = || shard.status().voters != [self.consensus().node_id()];
+        let Some(clock) = self.doubtful_clock().filter(|_| needs_others()) else {
+            return Ok(());
+        };
+        *last_error = Some(self.no_leader(shard, action));
+        if clock.was_right().await {
+            *last_error = None;
+            return Ok(());
+        }
+        let reason = "this coordinator has just corrected its time".to_owned();
+        Err(EngineError::Unavailable { action, reason })
     }
 
     /// Waits until this coordinator leads the shard, or another leader has answered the request.

@@ -13,10 +13,10 @@ use meson_core::ids::TaskId;
 use meson_protocol::api::Group;
 use tokio::time::{Instant, sleep};
 
+use super::SearchTimer;
 use super::catalog::{Shards, failed, time};
 use super::freeing::report;
 use super::ownership::is_own;
-use super::{SearchTimer, earliest_now};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::Node;
@@ -119,10 +119,7 @@ impl<'a> Keeper<'a> {
     async fn search(self) -> Result<(), EngineError> {
         if is_own(self.node, self.stores, self.store).await? {
             let catalog = Shards::all(self.node);
-            let (now, keep) = (
-                time(earliest_now(self.node)),
-                self.node.retention().idle_blobs,
-            );
+            let (now, keep) = (time(self.node.now()), self.node.retention().idle_blobs);
             let freed = self
                 .collector(&catalog, &catalog.scratch())
                 .free_idle(now, keep.to_std())

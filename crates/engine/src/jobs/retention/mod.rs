@@ -14,7 +14,7 @@
 //!     [`logs`]    merges the parts of its log, or marks it as incomplete
 //! ```
 //!
-//! Nothing is deleted in the store of another cluster: see [`ownership`]. Each time is the [longest](Cluster::retention) of all members.
+//! Nothing is deleted in the store of another cluster: see [`ownership`]. Each time is the [longest](crate::cluster::Cluster::retention) of all members.
 //!
 //! Only leaders delete state. A Delete command contains the state in which the leader saw the
 //! object, and the state machine deletes the object only if it is still in this state. So a command
@@ -36,7 +36,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meson_consensus::Shard;
-use meson_core::units::Timestamp;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -45,7 +44,6 @@ use self::runs::LastSweep;
 pub(crate) use self::runs::{Delete, DeleteRun, active_parent};
 use crate::actors::ActorNode;
 use crate::catalog::results;
-use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::options::Retention;
@@ -151,7 +149,7 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
     if is_interval && let Err(error) = delete_profiles(&leader).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused profiles, trying again later");
     }
-    let restorable = earliest_now(&node).before(node.retention().idle_blobs);
+    let restorable = node.now().before(node.retention().idle_blobs);
     if is_interval && let Err(error) = backups::release(&leader, restorable).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot release the checkpoints of old backups, trying again later");
     }
@@ -162,7 +160,7 @@ async fn delete_profiles(leader: &Leader) -> Result<(), EngineError> {
     let Some(retention) = leader.node.retention().artifacts else {
         return Ok(());
     };
-    let before = earliest_now(&leader.node).before(retention);
+    let before = leader.node.now().before(retention);
     let mut is_left = Reader::local(&leader.shard)
         .await?
         .has_profiles_before(before)?;
@@ -171,19 +169,4 @@ async fn delete_profiles(leader: &Leader) -> Result<(), EngineError> {
         is_left = call.serve(leader.clone()).await? == [Deleted::Part];
     }
     Ok(())
-}
-
-/// Returns the time of the slowest clock in the cluster. So a clock that is ahead does not delete
-/// data too early.
-fn earliest_now(cluster: &Cluster) -> Timestamp {
-    let members = cluster.consensus().members();
-    let behind = members
-        .borrow()
-        .keys()
-        .filter_map(|member| cluster.peer_table().get(*member))
-        .map(|peer| peer.clock_ahead_ms)
-        .min()
-        .unwrap_or(0)
-        .min(0);
-    Timestamp(cluster.now().0.saturating_sub(behind.unsigned_abs()))
 }

@@ -9,7 +9,6 @@ use meson_core::ids::{RunId, TaskId};
 use meson_core::run::RunState;
 use meson_core::units::Timestamp;
 
-use super::earliest_now;
 use super::sweep::Sweep;
 use crate::actors::ActorLeader;
 use crate::foundation::error::EngineError;
@@ -106,7 +105,7 @@ pub(super) async fn delete(
         let (term, default) = (shard.leadership().borrow().term, node.retention().runs);
         let read_to = last.0.filter(|(of, _)| *of == (term, default));
         let read_to = read_to.map(|(_, time)| time).unwrap_or_default();
-        let mut sweep = Sweep::new(earliest_now(node), default, read_to);
+        let mut sweep = Sweep::new(node.now(), default, read_to);
         delete_expired(node, shard, &mut sweep).await?;
         last.0 = Some(((term, default), sweep.finish()));
     }

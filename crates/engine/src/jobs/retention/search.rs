@@ -18,7 +18,6 @@ use meson_core::units::{Duration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{BATCH, MarkIdle, Shards, failed};
-use super::earliest_now;
 use super::runs::Delete;
 use crate::catalog::artifacts::ListArtifacts;
 use crate::foundation::error::EngineError;
@@ -62,7 +61,7 @@ pub(super) async fn run(
     keep: Duration,
     artifacts: Option<Duration>,
 ) -> Result<(), EngineError> {
-    let (shards, now) = (Shards::all(node), earliest_now(node));
+    let (shards, now) = (Shards::all(node), node.now());
     let (mut stored, mut references) =
         (Spill::new(&shards.scratch()), Spill::new(&shards.scratch()));
     if let Some(retention) = artifacts {
