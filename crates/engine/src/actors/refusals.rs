@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use dashmap::DashMap;
 use meson_consensus::ShardId;
 
-/// The reasons by the name of the entry in the outbox, which begins with the workflow and a slash.
+/// The reasons by the name of the entry in the outbox, which begins with the workflow and a slash. A schedule has only these.
 #[derive(Default)]
 pub(crate) struct Refusals(DashMap<ShardId, BTreeMap<String, String>>);
 

@@ -7,6 +7,8 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::ErrorDetail;
 use serde::{Deserialize, Serialize};
 
+const CLUSTER_VERSION: &str = "cluster_version";
+
 /// The category of an error. The HTTP API derives the status code from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -260,6 +262,18 @@ impl EngineError {
         matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::Timeout)
     }
 
+    /// Returns whether a start that has no caller is refused for good: its workflow or the settings for it are at fault.
+    ///
+    /// After any other error, the start is tried again. A repair, an upgrade or the end of a change can cure it.
+    pub(crate) fn refuses_start(&self) -> bool {
+        match self.kind() {
+            ErrorKind::BadInput | ErrorKind::NotFound | ErrorKind::TooLarge => true,
+            // The shards of a cluster get a new version one after the other.
+            ErrorKind::Conflict => self.code() != CLUSTER_VERSION,
+            ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::Internal => false,
+        }
+    }
+
     /// Returns why this or another coordinator has refused new work. `None`: it is another error.
     #[must_use]
     pub fn overload(&self) -> Option<Overload> {
@@ -296,7 +310,7 @@ impl EngineError {
             Self::Overloaded { cause, .. } => cause.code(),
             Self::Timeout { .. } => "timeout",
             Self::NodeTaken { .. } => "node_taken",
-            Self::ClusterVersion { .. } => "cluster_version",
+            Self::ClusterVersion { .. } => CLUSTER_VERSION,
             Self::TokenExists { .. } => "token_exists",
             Self::TokenNotFound { .. } => "token_not_found",
             Self::SecretNotFound { .. } => "secret_not_found",
@@ -452,6 +466,54 @@ mod tests {
         };
         assert_eq!(error.remedy(), "did you mean publish?");
         assert_eq!(error.kind(), ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn only_a_fault_of_the_workflow_refuses_a_start() {
+        let (action, reason, name) = ("start", String::new, String::new);
+        let (needs, has) = (ClusterVersion::NEWEST, ClusterVersion::FLOOR);
+        for (error, refuses) in [
+            (
+                EngineError::SecretNotFound {
+                    name: name(),
+                    similar: vec![],
+                },
+                true,
+            ),
+            (
+                EngineError::Rejected {
+                    workflow: name(),
+                    problems: vec![],
+                },
+                true,
+            ),
+            (
+                EngineError::RunExists {
+                    run: "w-1".parse().unwrap(),
+                },
+                true,
+            ),
+            (
+                EngineError::Internal {
+                    action,
+                    reason: reason(),
+                },
+                false,
+            ),
+            (
+                EngineError::Unavailable {
+                    action,
+                    reason: reason(),
+                },
+                false,
+            ),
+            (EngineError::ClusterVersion { needs, has }, false),
+        ] {
+            let (kind, detail) = (error.kind(), error.detail());
+            assert_eq!(error.refuses_start(), refuses, "{error}");
+            let remote = EngineError::Remote { kind, detail };
+            assert_eq!(remote.refuses_start(), refuses, "{error}");
+        }
     }
 
     #[test]

@@ -189,6 +189,25 @@ async fn has_former(node: &Node, run: &RunId, generation: usize) -> Result<bool,
     node.call(&key, CloseFormerId { run, generation }).await
 }
 
+/// Fails if a run that was not found may exist under the id of a layout after `generation`.
+pub(crate) async fn confirm_absence(
+    node: &Node,
+    run: &RunId,
+    generation: usize,
+) -> Result<(), EngineError> {
+    let call = LacksFormerId {
+        run: run.clone(),
+        generation: generation + 1,
+    };
+    match node.call(&ShardKey::run(run), call).await? {
+        false => Ok(()),
+        true => Err(EngineError::Unavailable {
+            action: "find the run",
+            reason: "the groups of shards have just changed".to_owned(),
+        }),
+    }
+}
+
 /// Makes a shard refuse the ids of all layouts before `generation`.
 pub(crate) async fn close(leader: &Leader, generation: usize) -> Result<(), EngineError> {
     loop {

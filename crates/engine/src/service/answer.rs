@@ -97,11 +97,9 @@ impl Engine {
 
     /// Serves a call if this coordinator leads the shard.
     async fn lead(&self, shard: ShardId, serve: Serve<ActorLeader>) -> Bytes {
+        // A node that has lost its data opens the later shards only when it has the topology again.
         let Some(shard) = self.node.consensus().shard(shard) else {
-            return failed(EngineError::Internal {
-                action: "serve another coordinator",
-                reason: format!("shard {shard} does not exist; it may belong to another cluster"),
-            });
+            return encode(&PeerAnswer::NotLeader { leader: None });
         };
         let Some(leader) = Leader::here(&self.node, &shard) else {
             let leader = shard.leadership().borrow().leader;

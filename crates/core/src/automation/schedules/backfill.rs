@@ -82,6 +82,11 @@ impl Backfill {
         self.running[known..].to_vec()
     }
 
+    /// Returns the name of its entry in the outbox. Its runs may wait for a former region, which must not stop the schedule.
+    pub(super) fn entry(&self, workflow: &str) -> String {
+        format!("{workflow}/backfill-{}-{}", self.from.0, self.to.0)
+    }
+
     pub(super) fn is_done(&self) -> bool {
         self.until >= self.to && self.running.is_empty()
     }

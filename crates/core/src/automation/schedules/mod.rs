@@ -39,8 +39,10 @@ pub(super) fn advance(
     if workflow.paused.is_some() {
         return Ok(());
     }
+    let schedule = workflow.automation.schedule.clone();
     if let Some(starts) = d.get::<Starts>(&unsent)? {
-        if !is_for_former_place(&starts, &workflow) {
+        let is_queued = schedule.is_some_and(|it| it.overlap == Overlap::Queue);
+        if is_queued || !is_for_former_place(&starts, &workflow) {
             return Ok(());
         }
         // That region may be lost. Its runs start when it returns.
@@ -51,7 +53,6 @@ pub(super) fn advance(
         d.wake(Kind::Schedule, name);
         return Ok(());
     }
-    let schedule = workflow.automation.schedule.clone();
     let timetable = schedule
         .as_ref()
         .and_then(|it| Timetable::new(&it.times).ok());
@@ -66,8 +67,12 @@ pub(super) fn advance(
     let previous = progress
         .last
         .filter(|_| due.is_some_and(|(it, _)| it.overlap != Overlap::Allow));
-    let running = backfills.iter().flat_map(|it| &it.running).copied();
-    let needed: Vec<Timestamp> = running.chain(previous).collect();
+    let mut needed = Vec::from_iter(previous);
+    for backfill in backfills.iter() {
+        if d.get::<Starts>(&backfill.entry(name))?.is_none() {
+            needed.extend(&backfill.running);
+        }
+    }
     if !needed
         .iter()
         .all(|time| active.is_some_and(|it| it.contains_key(time)))
@@ -87,13 +92,19 @@ pub(super) fn advance(
             occasion: Occasion::Schedule { time, replaces },
         }));
     }
+    let mut sent = vec![(unsent, runs)];
     for backfill in backfills.iter_mut() {
+        let entry = backfill.entry(name);
+        if d.get::<Starts>(&entry)?.is_some() || sent.iter().any(|(it, _)| *it == entry) {
+            continue;
+        }
         backfill.running.retain(is_active);
         let times = backfill.advance(timetable.as_ref()).into_iter();
-        runs.extend(times.map(|time| Start {
+        let runs = times.map(|time| Start {
             by: backfill.by.clone(),
             occasion: Occasion::Backfill { time },
-        }));
+        });
+        sent.extend(Some((entry, Vec::from_iter(runs))).filter(|it| !it.1.is_empty()));
     }
     backfills.retain(|backfill| !backfill.is_done());
 
@@ -102,8 +113,8 @@ pub(super) fn advance(
     if let Some(at) = check.into_iter().chain(next(progress)).min() {
         d.wake_at(Kind::Schedule, name, at);
     }
-    if !runs.is_empty() {
-        outbox::send(d, &unsent, &workflow, runs)?;
+    for (entry, runs) in sent.into_iter().filter(|it| !it.1.is_empty()) {
+        outbox::send(d, &entry, &workflow, runs)?;
     }
     d.put(name, &workflow)
 }

@@ -1,3 +1,4 @@
+use meson_core::automation::outbox::Occasion;
 use meson_core::automation::schedules::Progress;
 use meson_core::automation::workflows::WorkflowChange;
 use meson_core::definition::Automation;
@@ -72,6 +73,40 @@ fn latest_time_of_an_outage_follows_the_late_run() {
         shard.wait(Duration::from_secs(9));
         assert_eq!(started(&shard), [10, outage - 5, outage + 15]);
     }
+}
+
+#[test]
+fn only_a_queue_waits_for_its_run_in_a_former_region() {
+    for (overlap, expected) in [(Overlap::Skip, &[20][..]), (Overlap::Queue, &[])] {
+        let mut shard = Shard::new();
+        shard.decide(shard.deployment("w", "", every(10, overlap), "eu"));
+        shard.waits = |starts| starts.version == 1;
+        shard.wait(Duration::from_secs(15));
+        shard.decide(shard.deployment("w", "", every(10, overlap), "us"));
+        shard.wait(Duration::from_secs(10));
+        assert_eq!(started(&shard), expected);
+    }
+}
+
+#[test]
+fn backfill_that_waits_does_not_stop_the_schedule() {
+    let mut shard = Shard::new();
+    shard.deploy("w", "", every(10, Overlap::Allow));
+    shard.waits = |starts| matches!(starts.runs[0].occasion, Occasion::Backfill { .. });
+    let (from, to) = (START.before(Duration::from_secs(30)), START);
+    shard.change(
+        "w",
+        WorkflowChange::Backfill {
+            from,
+            to,
+            max_parallel: 2,
+        },
+    );
+    shard.wait(Duration::from_secs(25));
+    assert_eq!(started(&shard), [10, 20]);
+    shard.waits = |_| false;
+    shard.wait(Duration::from_secs(2));
+    assert_eq!(shard.runs("w").len(), 4);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use meson_core::automation::news::{News, NewsEvent, NewsPage};
 use meson_core::automation::notifications::PreviousEnd;
-use meson_core::automation::outbox::Occasion;
+use meson_core::automation::outbox::{Occasion, Starts};
 use meson_core::automation::signals::Signal;
 use meson_core::automation::triggers::{EventFacts, Positions};
 use meson_core::automation::workflows::{Deployment, Request, WorkflowChange, WorkflowEntry};
@@ -61,6 +61,8 @@ pub(super) struct Shard {
     pub(super) target_fails: bool,
     /// Whether the shards of the runs do not answer.
     pub(super) is_region_lost: bool,
+    /// Selects starts that get no answer.
+    pub(super) waits: fn(&Starts) -> bool,
     pub(super) previous_end: Option<(Timestamp, RunState)>,
     timers: BTreeMap<Subject, Timestamp>,
     questions: VecDeque<(Subject, Question)>,
@@ -77,6 +79,7 @@ impl Shard {
             notified: Vec::new(),
             target_fails: false,
             is_region_lost: false,
+            waits: |_| false,
             previous_end: None,
             timers: BTreeMap::new(),
             questions: VecDeque::new(),
@@ -156,6 +159,7 @@ impl Shard {
         let newest = self.news.len() as u64;
         let is_ready = |(_, question): &(_, Question)| match question {
             Question::News(_, after) => *after != newest,
+            Question::Start(starts, _) if (self.waits)(starts) => false,
             Question::Start(..) | Question::ActiveRuns(_) => !self.is_region_lost,
             _ => true,
         };

@@ -26,7 +26,7 @@ use crate::runs::summary::{self, AwaitEnd, RunEnd};
 
 /// Pause before a failed call is repeated.
 const RETRY: Duration = Duration::from_millis(100);
-/// Pause before the state of a stuck child run is read again.
+/// Pause before the state of a stuck child run is read again, or a start is repeated that may wait for long.
 const CHECK_STUCK: Duration = Duration::from_secs(2);
 
 pub(in crate::actors) struct ChildRunActor {
@@ -246,9 +246,12 @@ async fn run_child(seed: &StepSeed) -> bool {
         let last_step = submission.definition.last_step().map(|(node, _)| node);
         match start(seed, &run, submission).await {
             Ok(()) => break (run, last_step),
-            Err(error) if error.is_transient() => {
+            Err(error) if !error.refuses_start() => {
                 warn!(%run, %error, "cannot submit a child run, trying again");
-                tokio::time::sleep(RETRY).await;
+                let message = format!("its run waits: {error}");
+                let progress = seed.node.progress();
+                progress.update(&seed.task, |it| it.message = message);
+                tokio::time::sleep(if error.is_brief() { RETRY } else { CHECK_STUCK }).await;
             }
             // An accepted child continues, even if a pool or a secret that it names is gone.
             Err(error) if error.code() != "run_exists" && has_child(seed).await => {

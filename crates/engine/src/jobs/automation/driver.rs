@@ -258,10 +258,13 @@ impl<'l> Driver<'l> {
     }
 
     fn note_refusal(&self, subject: &Subject, reason: Option<String>) {
-        if subject.kind == Kind::Outbox {
-            let refusals = self.leader.node.refusals();
-            refusals.set(self.leader.shard.id(), &subject.name, reason);
-        }
+        let entry = match subject.kind {
+            Kind::Outbox => subject.name.clone(),
+            Kind::Schedule => format!("{}/", subject.name),
+            _ => return,
+        };
+        let refusals = self.leader.node.refusals();
+        refusals.set(self.leader.shard.id(), &entry, reason);
     }
 
     fn carry_out(&mut self, origin: Origin, mut decision: Result<Decision, EngineError>) {

@@ -10,8 +10,8 @@ use super::schedules::Registered;
 use crate::actors::submit::{commit, submit};
 use crate::actors::{ActorLeader, ActorNode, control};
 use crate::admission::{Submission, refused};
-use crate::foundation::error::{EngineError, ErrorKind};
-use crate::runs::ids::{generation, keyed_run_id};
+use crate::foundation::error::EngineError;
+use crate::runs::ids::keyed_run_id;
 use crate::runs::summary;
 
 /// Returns why a run cannot be started, if trying again would not help.
@@ -51,7 +51,7 @@ async fn start_one(
 ) -> Result<Option<String>, EngineError> {
     let definition = &*workflow.version.definition;
     let mut submission = Submission {
-        generation: Some(generation(node)),
+        generation: Some(workflow.generation),
         bundle: workflow.version.entry.bundle.clone(),
         owner: Some(owner.clone()),
         version: Some(workflow.version.entry.number),
@@ -60,8 +60,8 @@ async fn start_one(
     };
     let params = start.occasion.params(definition);
     let has_params = params.is_ok();
-    let mut problem = params.map(|it| submission.params = it).err();
-    problem = start.occasion.circle().or(problem);
+    let problem = params.map(|it| submission.params = it).err();
+    let problem = start.occasion.circle().or(problem);
     let id = match &start.occasion {
         Occasion::Schedule { time, replaces } => {
             if let Some(previous) = *replaces
@@ -70,7 +70,7 @@ async fn start_one(
                 let reason = "the next run of the schedule replaces it";
                 match control::cancel(node, &run, reason).await {
                     // It has ended in the meantime.
-                    Err(error) if error.kind() != ErrorKind::Conflict => return Err(error),
+                    Err(error) if error.code() != "wrong_state" => return Err(error),
                     _ => {}
                 }
             }
@@ -79,16 +79,8 @@ async fn start_one(
             workflow.run_id(*time).await?
         }
         Occasion::Backfill { time } => {
-            match workflow.find_former(*time).await {
-                Ok(None) => {}
-                Ok(Some(_)) => return Ok(None),
-                // Waiting for the former region would stop the schedule too.
-                Err(error) => {
-                    let time = time.to_rfc3339();
-                    problem = Some(format!(
-                        "cannot find out whether {time} has a run: {error}; if it has none, retry this one"
-                    ));
-                }
+            if workflow.find_former(*time).await?.is_some() {
+                return Ok(None);
             }
             submission.scheduled_at = Some(*time);
             workflow.run_id(*time).await?
@@ -103,7 +95,7 @@ async fn start_one(
         Some(problem) => problem,
         None => match submit(node, submission.clone()).await {
             Ok(_) => return Ok(None),
-            Err(error) if error.is_transient() => return Err(error),
+            Err(error) if !error.refuses_start() => return Err(error),
             Err(error) if is_started(workflow, &id, &error).await? => return Ok(None),
             // Its remedy is for a file, but the cause may be in an event or in the cluster.
             Err(error @ EngineError::Rejected { .. }) => error.to_string(),
@@ -111,7 +103,7 @@ async fn start_one(
         },
     };
     match Box::pin(record(node, workflow, submission, id, &problem, has_params)).await {
-        Err(error) if error.is_transient() => return Err(error),
+        Err(error) if !error.refuses_start() => return Err(error),
         Err(error) => warn!(%error, "cannot record a refused start as a run"),
         Ok(()) => {}
     }

@@ -6,6 +6,7 @@ use futures::future::try_join_all;
 use meson_core::automation::workflows::{FormerPlace, WorkflowEntry};
 use meson_core::definition::Definition;
 use meson_core::ids::RunId;
+use meson_core::schedule::Overlap;
 use meson_core::units::Timestamp;
 use meson_protocol::api::RunSummary;
 
@@ -13,7 +14,7 @@ use super::workflows::{Version, read_version};
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
 use crate::routing::{Leader, Node};
-use crate::runs::ids::scheduled_run_id;
+use crate::runs::ids::{confirm_absence, generation, scheduled_run_id};
 use crate::runs::summary;
 
 /// A version of a workflow, with everything that the ids of its runs depend on.
@@ -21,6 +22,8 @@ pub(super) struct Registered<'n> {
     pub(super) node: &'n Node,
     pub(super) version: Version,
     former_places: Vec<FormerPlace>,
+    /// Of the layout, before any id was derived.
+    pub(super) generation: usize,
 }
 
 impl<'n> Registered<'n> {
@@ -45,6 +48,7 @@ impl<'n> Registered<'n> {
             node,
             version,
             former_places,
+            generation: generation(node),
         }))
     }
 
@@ -64,9 +68,11 @@ impl<'n> Registered<'n> {
     }
 
     async fn find(&self, id: &RunId) -> Result<Option<RunSummary>, EngineError> {
-        Ok(summary::find(self.node, id)
-            .await?
-            .filter(|run| self.owns(run)))
+        let run = summary::find(self.node, id).await?;
+        if run.is_none() {
+            confirm_absence(self.node, id, self.generation).await?;
+        }
+        Ok(run.filter(|run| self.owns(run)))
     }
 
     /// Returns the run for a nominal time that a version with another region or replication has started.
@@ -89,8 +95,11 @@ impl<'n> Registered<'n> {
 
     /// Returns the run for a nominal time, if it has not ended.
     pub(super) async fn find_active(&self, time: Timestamp) -> Result<Option<RunId>, EngineError> {
+        let schedule = self.version.definition.automation.schedule.as_ref();
+        let is_queued = schedule.is_some_and(|it| it.overlap == Overlap::Queue);
         let run = match self.find(&self.run_id(time).await?).await? {
             Some(run) => Some(run),
+            None if is_queued => self.find_former(time).await?,
             // The workflow may have left the region because it is down. Then the schedule must go on.
             None => self.find_former(time).await.ok().flatten(),
         };
