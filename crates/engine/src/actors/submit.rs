@@ -24,7 +24,7 @@ pub(crate) async fn submit(node: &ActorNode, submission: Submission) -> Result<R
         (submission.is_replacement, submission.variables_of.clone());
     let mut run = NewRun::check(node, submission).await?;
     run.find_references(node).await?;
-    run.learn(node).await;
+    run.learn(node).await?;
     for _ in 0..ID_ATTEMPTS {
         run.place(node).await?;
         if let Some((folder, from)) = node.options().shells.clone().zip(variables_of.clone()) {

@@ -27,7 +27,7 @@ pub(crate) async fn run(
         is_final: !has_params,
     }));
     let mut run = NewRun::check(node, submission).await?;
-    run.learn(node).await;
+    run.learn(node).await?;
     run.date(node);
     Ok(run)
 }

@@ -108,14 +108,14 @@ impl NewRun {
     }
 
     /// Adds the resource usage of earlier runs, and the signals that came before this one.
-    pub(crate) async fn learn(&mut self, node: &Node) {
+    pub(crate) async fn learn(&mut self, node: &Node) -> Result<(), EngineError> {
         let (header, definition) = (&mut self.header, self.plan.definition());
         header.learned = profiles::learned(node, definition, header).await;
         if may_have(definition, |it| matches!(it, StepKind::Signal { .. })) {
-            // A trigger can start a run before the replicas have its signal.
-            let from_replicas = definition.automation.triggers.is_empty();
-            header.signals_before = signals::newest(node, from_replicas).await;
+            let is_triggered = !definition.automation.triggers.is_empty();
+            header.signals_before = signals::newest(node, &header.id, is_triggered).await?;
         }
+        Ok(())
     }
 
     pub(super) fn date(&mut self, node: &Cluster) {

@@ -1,11 +1,12 @@
 //! Calls that send and read [signals](meson_core::automation::signals).
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::try_join_all;
 use meson_core::automation::signals::{Newest, PAGE, Signal, entry_name, number_of};
 use meson_core::automation::{Input, Reply};
+use meson_core::definition::Replication;
+use meson_core::ids::RunId;
 use meson_core::owner::{Audience, Owner};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -13,27 +14,40 @@ use serde_json::Value;
 use super::owners;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, Stored};
 use crate::routing::inbox::unexpected;
 use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
 
-/// How long a new run waits for the newest signal of a shard. An election is shorter.
-const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Asks for the number of the newest signal in each shard whose leader is reachable.
+/// Returns the number of the newest signal in each shard, for a new run. Only later signals count for it.
 ///
-/// With `from_replicas`, a current replica in this region is enough. One that lags would let an earlier signal count.
-pub(crate) async fn newest(node: &Node, from_replicas: bool) -> BTreeMap<u16, u64> {
-    let read = node.shared_shards().iter().map(|shard| async {
-        if from_replicas
+/// A regional run must start without other regions. So a current replica is enough for it, unless it `is_triggered`: a trigger
+/// can be faster than the replicas. It also does without a shard that is cut off, and the clocks then decide.
+pub(crate) async fn newest(
+    node: &Node,
+    run: &RunId,
+    is_triggered: bool,
+) -> Result<BTreeMap<u16, u64>, EngineError> {
+    let topology = node.topology();
+    let group = topology.group(topology.shard_of(&ShardKey::run(run)));
+    let is_regional =
+        node.reads_replicas() && group.is_some_and(|it| it.replication == Replication::Regional);
+    let read = node.shared_shards().iter().map(|shard| async move {
+        if is_regional
+            && !is_triggered
             && let Some(Some(newest)) = node.read_current(shard, &PeekNewestSignal {}).await
         {
-            return Some((shard.id().get(), newest));
+            return Ok(Some((shard.id().get(), newest)));
         }
-        let newest = node.call_unless_lost(shard, ReadNewestSignal {}, NEWEST_TIMEOUT);
-        Some((shard.id().get(), newest.await.ok()?))
+        tokio::select! {
+            biased;
+            () = node.cut_off(shard), if is_regional => Ok(None),
+            newest = node.call_shard(shard, ReadNewestSignal {}) => {
+                newest.map(|it| Some((shard.id().get(), it)))
+            }
+        }
     });
-    join_all(read).await.into_iter().flatten().collect()
+    Ok(try_join_all(read).await?.into_iter().flatten().collect())
 }
 
 shard_call! {

@@ -15,8 +15,20 @@ use tokio::time::Instant;
 /// A report can take a second to arrive, and the peer table keeps it for three.
 pub(super) const LEASE: Duration = Duration::from_secs(4);
 
-#[derive(Default)]
-pub(crate) struct Leases(Mutex<State>);
+pub(crate) struct Leases {
+    /// Until then, each node may have a lease from before the start of this one.
+    forgotten_until: Instant,
+    state: Mutex<State>,
+}
+
+impl Default for Leases {
+    fn default() -> Self {
+        Self {
+            forgotten_until: Instant::now() + LEASE,
+            state: Mutex::default(),
+        }
+    }
+}
 
 #[derive(Default)]
 struct State {
@@ -28,7 +40,7 @@ struct State {
 
 impl Leases {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that a node is about to get a report.
@@ -36,9 +48,12 @@ impl Leases {
         self.state().granted.insert(node, Instant::now() + LEASE);
     }
 
-    /// Returns the nodes with a lease, and the end of each.
-    pub(super) fn holders(&self) -> BTreeMap<NodeId, Instant> {
+    /// Returns the nodes that may have a lease, and the end of each.
+    pub(super) fn holders(&self, members: &[NodeId]) -> BTreeMap<NodeId, Instant> {
         let (mut state, now) = (self.state(), Instant::now());
+        for node in members {
+            state.granted.entry(*node).or_insert(self.forgotten_until);
+        }
         state.granted.retain(|_, end| *end > now);
         state.granted.clone()
     }
@@ -49,5 +64,20 @@ impl Leases {
         let known = state.published.entry(shard).or_default();
         *known = index.max(*known);
         *known
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn restarted_node_waits_for_the_leases_that_it_forgot() {
+        let (leases, members) = (Leases::default(), [2, 3].map(NodeId::new));
+        assert!(leases.holders(&members).into_keys().eq(members));
+        tokio::time::advance(LEASE / 2).await;
+        leases.grant(members[1]);
+        tokio::time::advance(LEASE / 2).await;
+        assert!(leases.holders(&members).into_keys().eq([members[1]]));
     }
 }

@@ -11,7 +11,7 @@ use super::leader::Leader;
 use super::leases::LEASE;
 use super::node::Node;
 use super::send::ShardCall;
-use crate::cluster::wire;
+use crate::cluster::{other_nodes, wire};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
@@ -64,6 +64,10 @@ impl Node {
     pub(super) async fn current_replica(&self, shard: &Shard) -> Option<Reader> {
         let local = *shard.leadership().borrow();
         let reported = match self.peer_table().leader_of(shard.id()) {
+            // The others may have replaced it.
+            Some((leader, _)) if self.peer_table().lacks_majority(leader, shard.id()) => {
+                return None;
+            }
             Some((_, lead)) if lead.term >= local.term.get() => lead.committed?,
             _ if local.local && self.reaches_majority(shard) => 0,
             _ => return None,
@@ -118,10 +122,8 @@ impl ShardCall for Publish {
                 sleep_until(end).await;
             }
         };
-        join_all(Vec::from_iter(
-            node.leases().holders().into_iter().map(send),
-        ))
-        .await;
+        let holders = node.leases().holders(&other_nodes(node));
+        join_all(Vec::from_iter(holders.into_iter().map(send))).await;
         Ok(())
     }
 }

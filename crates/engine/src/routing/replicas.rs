@@ -98,7 +98,7 @@ impl Node {
     }
 
     /// Completes when this node cannot expect an answer from the leader of a shard.
-    async fn cut_off(&self, shard: &Shard) {
+    pub(crate) async fn cut_off(&self, shard: &Shard) {
         let start = Instant::now();
         while !self.leaders().is_lost(shard)
             && (start.elapsed() < REPORTS_WITHIN || self.reaches_majority(shard))
