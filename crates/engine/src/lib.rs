@@ -27,6 +27,8 @@ mod actors;
 mod admission;
 mod catalog;
 mod cluster;
+#[cfg(test)]
+mod doubt_tests;
 mod foundation;
 mod jobs;
 pub mod machine;

@@ -64,8 +64,10 @@ pub(crate) fn is_possible(cluster: &Cluster, to: ClusterVersion) -> bool {
 /// Checks that all coordinators know a cluster version now. Since its last report, a coordinator
 /// may have gone back to the previous release.
 pub(crate) async fn check(cluster: &Cluster, to: ClusterVersion) -> Result<(), EngineError> {
-    let states = current_states(cluster).await;
-    for other in other_nodes(cluster) {
+    let (own, mut states) = (cluster.consensus().node_id(), current_states(cluster).await);
+    // The node that has asked this leader may not know all members, for example during its repair.
+    states.insert(own, cluster.own_state());
+    for other in other_nodes(cluster).into_iter().chain([own]) {
         let reason = match states.get(&other) {
             None => format!("node {other} is down"),
             Some(state) if state.knows < to => format!(
