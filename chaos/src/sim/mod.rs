@@ -81,7 +81,7 @@ pub enum Subject {
     Regions,
     /// The work of `Cluster` or `Automation`, while nodes, groups and replicas change.
     Shapes,
-    /// The work of `Cluster`, while disks are emptied, damaged and rewound.
+    /// The work of `Cluster` or `Automation`, while disks are emptied, damaged and rewound.
     Repairs,
     /// Three coordinators with the games of [`crate::combinations`].
     Combinations,
@@ -214,6 +214,7 @@ pub fn simulate(subject: Subject, seed: u64) -> Report {
         Subject::Shapes => automation::run(seed, Task::Reshape),
         Subject::Combinations => automation::run_games(seed),
         Subject::Training => automation::run_trainings(seed),
+        Subject::Repairs if seed / 12 % 2 == 1 => automation::run_repairs(seed),
         Subject::Repairs => runs::run_repairs(seed),
         Subject::Regions => runs::run_regions(seed),
         Subject::Scale => scale::run(seed),

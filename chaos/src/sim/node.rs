@@ -109,6 +109,8 @@ pub(super) struct Nodes {
     pub(super) spread: Option<Spread>,
     /// `Some`: calls to the leader of the first shard are lost. It has their names.
     pub(super) far_calls: Option<Vec<String>>,
+    /// A node whose requests for the topology are lost.
+    pub(super) uninformed: Option<u64>,
     /// Whether each loop counts as large.
     pub(super) has_backlogs: bool,
     pub(super) task: Task,
@@ -360,6 +362,14 @@ fn call_to_first_shard(body: &[u8]) -> Option<String> {
     call.into_keys().next().filter(|_| shard == 0)
 }
 
+fn asks_for_topology(body: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    enum Call {
+        Topology,
+    }
+    meson_protocol::wire::decode::<Call>("a call", usize::MAX, body).is_ok()
+}
+
 impl Coordinators for Link {
     fn call(
         &self,
@@ -375,6 +385,9 @@ impl Coordinators for Link {
             return Box::pin(in_time(to, limit, std::future::pending()));
         }
         let from = number(self.own);
+        if self.directory.lock().uninformed == Some(from.get()) && asks_for_topology(&body) {
+            return Box::pin(in_time(to, limit, std::future::pending()));
+        }
         let answer = self.ask(to, body.len(), move |node| async move {
             match node.engine {
                 Some(engine) => engine.answer(from, body).await,

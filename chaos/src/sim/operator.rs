@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use meson_consensus::{CannotApply, NodeId, ShardId, StateMachine, Transaction};
 use meson_core::{definition::Replication, version::ClusterVersion};
 use meson_engine::{Engine, ErrorKind, ShardMachine};
@@ -16,6 +17,9 @@ use super::{
     client::{Client, FOUNDERS, NODES},
     node::{Release, Request, Task, member},
 };
+
+/// How often the operator tries to finish an upgrade that a node has taken back.
+const MISTAKEN_TRIES: u64 = 24;
 
 impl StateMachine for Release {
     fn short_lived(&self) -> &'static [&'static [u8]] {
@@ -82,7 +86,13 @@ impl Operator {
             let node = self.random.random_range(1..=FOUNDERS);
             self.install(node, Release::Previous).await;
             self.wait_up_to(1_000).await;
-            self.client.ask(node % FOUNDERS + 1, finish_upgrade).await;
+            // A node that is being repaired does not know all members.
+            let tries = (0..MISTAKEN_TRIES).map(async |turn| {
+                sleep(Duration::from_millis(250 * turn)).await;
+                let other = (node + turn % 2) % FOUNDERS + 1;
+                self.client.ask(other, finish_upgrade).await
+            });
+            join_all(tries).await;
             self.install(node, Release::Present).await;
         }
         self.client.insist(finish_upgrade).await;

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use futures::future::{FutureExt, join, join3, try_join_all};
 use meson_core::{definition::Definition, ids::RunId, units::Timestamp};
 use meson_engine::{Coverage, Engine, EngineError, ErrorKind, Submitter, machine::stored_version};
@@ -102,28 +102,22 @@ async fn load(client: Client, clients: Clients, installed: Release, seed: u64) {
     });
     let users = async {
         join(deploy, submit(&client, &clients, &workload, random)).await;
-        let over = Timestamp(EPOCH + client.wire.now());
         sleep(CATCH_UP).await;
         let pause =
             |engine: Engine| async move { engine.pause_workflow(SCHEDULED, "", "").await.is_ok() };
         client.insist(pause).await;
-        over
     };
     let probes = Box::pin(probe_minorities(&client, &clients, &workload));
-    let (over, (), ()) = join3(Box::pin(users), probes, operator.work(installed)).await;
+    join3(Box::pin(users), probes, operator.work(installed)).await;
     let (may_refuse, mut scheduled) = (client.directory.lock().has_small_limits, None);
     for node in (1..=NODES).cycle() {
         sleep(Duration::from_millis(500)).await;
-        if let Some(Some(mut end)) = client.ask(node, read).await {
+        if let Some(Some(end)) = client.ask(node, read).await {
             if may_refuse && scheduled != Some(end.scheduled.len()) {
                 scheduled = Some(end.scheduled.len());
                 sleep(REFUSED_RUNS).await;
                 continue;
             }
-            // A node that starts while others are down may keep a clock that is ahead. It also starts runs for later times,
-            // until the pause interrupts it.
-            let is_later = |time: &str| time.parse().is_ok_and(|time: Timestamp| time > over);
-            end.scheduled.retain(|time| !is_later(time));
             clients.lock().end = Some(end);
             break;
         }
@@ -302,14 +296,17 @@ pub(super) fn run(seed: u64, task: Task) -> Report {
     })
 }
 
+/// Returns what the operator does while nodes lose their data.
+pub(super) fn task_beside_repairs(seed: u64) -> Task {
+    match seed.is_multiple_of(3) {
+        true => Task::Reshape,
+        false => Task::Nothing,
+    }
+}
+
 /// Runs a simulation in which nodes lose their data.
 pub(super) fn run_repairs(seed: u64) -> Report {
-    let task = if seed.is_multiple_of(3) {
-        Task::Reshape
-    } else {
-        Task::Nothing
-    };
-    simulate_coordinators(seed, task, |world, installed| {
+    simulate_coordinators(seed, task_beside_repairs(seed), |world, installed| {
         world.spoils_disks = true;
         if seed % 12 != 1 {
             return Ok(format!("{} runs", run_and_check(world, installed)?));
@@ -439,6 +436,11 @@ fn run_and_check(world: &mut World, installed: Release) -> Result<u64> {
     let replicas = settled_replicas(world)?;
     let mut known = clients.lock();
     let mut end = known.end.take().unwrap_or_default();
+    let now = Timestamp(EPOCH + world.now);
+    let is_future = |time: &&String| time.parse().is_ok_and(|time: Timestamp| time > now);
+    if let Some(time) = end.scheduled.iter().find(is_future) {
+        bail!("the run for {time} has started early");
+    }
     let shards = replicas
         .iter()
         .map(|it| it.shard + 1)

@@ -26,7 +26,9 @@ fn waiters(users: &Users) -> u64 {
 
 /// Queues runs under `max_runs`, behind runs that are paused. They continue during the faults, or after them.
 pub(super) async fn queue(users: Users) -> Result<String> {
-    let (slots, waiters) = (users.draw(1..4), waiters(&users));
+    let waiters = waiters(&users);
+    // With a distant leader, a turn takes nearly a second.
+    let slots = users.draw(if waiters == MANY { 2 } else { 1 }..4);
     let workflow = format!(
         "turn = work('sleep 0.05')
          workflow(name = '{QUEUE}', flow = turn, max_runs = {slots})"

@@ -6,6 +6,7 @@
 
 mod attempts;
 mod cache;
+mod calls;
 mod games;
 mod keys;
 mod kills;
@@ -33,7 +34,10 @@ use super::{
     Report,
     node::{Release, Task},
     operator::Operator,
-    runs::{FAULTS, RECOVERY, settled_replicas, simulate_coordinators, wait_for_versions},
+    runs::{
+        FAULTS, RECOVERY, settled_replicas, simulate_coordinators, task_beside_repairs,
+        wait_for_versions,
+    },
     world::World,
 };
 use meson_harness::{
@@ -64,7 +68,7 @@ const STORIES: Stories = &[
     ("limit", 30, |it| limits::shared(it).boxed_local()),
     ("triggers", 45, |it| triggers::story(it).boxed_local()),
     ("signals", 30, |it| signals::story(it).boxed_local()),
-    ("schedules", 30, |it| schedules::story(it).boxed_local()),
+    ("schedules", 50, |it| schedules::story(it).boxed_local()),
     ("notifications", 30, |it| {
         notifications::story(it).boxed_local()
     }),
@@ -77,28 +81,40 @@ const STORIES: Stories = &[
     ("retention", 50, |it| retention::expiry(it).boxed_local()),
     ("kills", 30, |it| kills::story(it).boxed_local()),
     ("refusals", 30, |it| refusals::story(it).boxed_local()),
+    ("calls", 30, |it| calls::story(it).boxed_local()),
 ];
 
 /// Runs a simulation.
 pub(super) fn run(seed: u64, task: Task) -> Report {
-    simulate(seed, STORIES, task)
+    simulate(seed, STORIES, task, false)
+}
+
+/// Runs a simulation in which nodes lose their data.
+pub(super) fn run_repairs(seed: u64) -> Report {
+    simulate(seed, STORIES, task_beside_repairs(seed), true)
 }
 
 /// Runs a simulation with the stories of trainings.
 pub(super) fn run_trainings(seed: u64) -> Report {
-    simulate(seed, TRAININGS, Task::Replace)
+    simulate(seed, TRAININGS, Task::Replace, false)
 }
 
 /// Runs a simulation with random workflows and actions.
 pub(super) fn run_games(seed: u64) -> Report {
-    simulate(seed, GAMES, Task::Replace)
+    simulate(seed, GAMES, Task::Replace, false)
 }
 
-fn simulate(seed: u64, all: Stories, task: Task) -> Report {
+fn simulate(seed: u64, all: Stories, task: Task, spoils_disks: bool) -> Report {
     simulate_coordinators(seed, task, |world, installed| {
         // Half of the upgrades, and some of the other seeds.
         world.clocks_jump = seed % 8 > 1;
+        world.spoils_disks = spoils_disks;
+        world.directory.lock().has_small_limits = seed % 5 == 4;
+        if task == Task::Reshape {
+            world.hide_next_groups();
+        }
         let done = tell_stories(world, installed, all)?;
+        world.wait_for_repairs()?;
         check_cluster(world)?;
         Ok(done)
     })
@@ -143,6 +159,7 @@ fn tell_stories(world: &mut World, installed: Release, all: Stories) -> Result<S
     })?;
     let shared = shared.context("the clients are missing")?;
     world.trouble(FAULTS)?;
+    world.raise_limits()?;
     shared.faults_are_over.set(true);
     let limit = world.now + RECOVERY;
     loop {

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use meson_core::{ids::RunId, owner::Owner, units::Timestamp};
+use meson_core::{ids::RunId, owner::Owner};
 use meson_engine::{Engine, EngineError};
 use meson_protocol::api::RunSummary;
 
 use super::{
-    schedules::time,
+    schedules::{check_times, time},
     users::{Users, compile, have_ended},
 };
 
@@ -65,16 +65,7 @@ pub(super) async fn story(users: Users) -> Result<String> {
         .await;
     users.set_paused(WORKFLOW, true).await;
     let runs = users.until_runs("the end", WORKFLOW, have_ended).await;
-    // The clock of the leader decides about the first time, and may differ a little.
-    let first = (begin + PERIOD_MS).next_multiple_of(PERIOD_MS);
-    for due in (first..=end).step_by(usize::try_from(PERIOD_MS)?) {
-        let count = runs.iter().filter(|it| time(it) == Some(due)).count();
-        ensure!(
-            count == 1,
-            "{} has {count} runs",
-            Timestamp(due).to_rfc3339()
-        );
-    }
+    check_times(&users, &runs, begin..=end, PERIOD_MS)?;
     for signal in &signals {
         let count = runs.iter().filter(|it| of_signal(it, signal)).count();
         ensure!(count == 1, "the signal {signal} has {count} runs");

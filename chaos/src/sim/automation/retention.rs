@@ -12,6 +12,7 @@ use super::users::{QUIET, Users, compile, compile_files, output};
 const KEPT_MS: u64 = 60_000;
 /// The most that the clocks differ if they do not jump.
 const TOLERANCE_MS: u64 = 100;
+const JUMP_TOLERANCE_MS: u64 = 1_000;
 
 /// Deletes a run with a child run, and starts it again with its key. The child must run again.
 pub(super) async fn deletion(users: Users) -> Result<String> {
@@ -45,10 +46,11 @@ pub(super) async fn deletion(users: Users) -> Result<String> {
 
 /// Lets a run expire. Its cached result stays.
 pub(super) async fn expiry(users: Users) -> Result<String> {
-    // A run that ends under a wrong clock expires hours too early or too late.
-    if users.shared.clocks_jump {
-        return Ok(String::new());
-    }
+    let tolerance = if users.shared.clocks_jump {
+        JUMP_TOLERANCE_MS
+    } else {
+        TOLERANCE_MS
+    };
     let definition = compile(&format!(
         "once = work('true', outputs = ['by'], cache = True)
          workflow(name = 'brief', flow = once, retention = '{KEPT_MS}ms')"
@@ -59,10 +61,7 @@ pub(super) async fn expiry(users: Users) -> Result<String> {
     let is_gone = async || users.find(&run).await.is_none().then_some(());
     users.until(format!("the expiry of {run}"), is_gone).await;
     let age = users.now() - ended.0;
-    ensure!(
-        age + TOLERANCE_MS >= KEPT_MS,
-        "{run} expired after {age} ms"
-    );
+    ensure!(age + tolerance >= KEPT_MS, "{run} expired after {age} ms");
     let executions = users.executions("once").len();
     let run = users.submit("ads", &definition, "same", json!({})).await;
     let second = users.succeeded(&run).await?;

@@ -35,8 +35,6 @@ pub(super) type Name = &'static str;
 
 /// Time for late requests, and for runs that must not exist.
 pub(super) const QUIET: Duration = Duration::from_secs(5);
-/// Longer than the clock of a simulated process is late.
-const MOMENT: Duration = Duration::from_millis(20);
 /// The first and the longest pause between two looks at the cluster.
 const POLL: Range<Duration> = Duration::from_millis(200)..Duration::from_secs(2);
 
@@ -163,6 +161,11 @@ impl Users {
         self.shared.cluster.lock().mesos.finish(task, |_| {});
     }
 
+    /// Sends the next request to this node.
+    pub(super) fn turn_to(&self, node: u64) {
+        self.node.set(node);
+    }
+
     /// Repeats a request with a copy of `data` until it succeeds. Also returns whether the first request did. If it did
     /// not, the cluster may still handle it later.
     pub(super) async fn request<D, T, F>(
@@ -286,10 +289,7 @@ impl Users {
         let send = async |engine: Engine, (name, request): (String, SendSignal)| {
             engine.send_signal(&name, "", request).await
         };
-        // Without an answer of its shard, a run compares the time of a signal with its own.
-        sleep(MOMENT).await;
         let sent = self.request((name.to_owned(), request), send).await;
-        sleep(MOMENT).await;
         format!("{name}/{}", sent.0.number)
     }
 

@@ -14,7 +14,10 @@ use meson_engine::{machine::stored_version, standby::SET_ASIDE};
 use rand::{RngExt, seq::IndexedRandom};
 
 use super::World;
-use crate::sim::node::{Request, copy_folder, shards};
+use crate::sim::{
+    coordinator::SHARDS,
+    node::{Request, copy_folder, shards},
+};
 
 /// Milliseconds for a repair without further faults.
 const REPAIR: u64 = 120_000;
@@ -90,9 +93,17 @@ impl World {
             .former
             .clone()
             .filter(|_| self.random.random_ratio(1, 4));
+        // The others still send it the calls for a shard that it has not opened again.
+        let leads_added_shard = |node: &&u64| {
+            self.directory.get(**node).is_some_and(|it| {
+                let mut added = it.consensus.shards().iter().skip(SHARDS.into());
+                added.any(|it| it.leadership().borrow().local)
+            })
+        };
         let chosen = former
             .as_ref()
             .map(|it| &it.0)
+            .or(registered.iter().find(leads_added_shard))
             .or(registered.choose(&mut self.random));
         let Some((node, services)) = chosen.and_then(|it| Some((*it, self.directory.get(*it)?)))
         else {

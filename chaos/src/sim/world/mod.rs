@@ -4,6 +4,7 @@ mod aim;
 mod disks;
 mod faults;
 mod outages;
+mod scenes;
 mod stages;
 
 use std::{
@@ -304,6 +305,9 @@ impl World {
                 continue;
             }
             self.restart_unfit()?;
+            if self.now.is_multiple_of(10 * CHECK) {
+                self.lead_with_former_groups()?;
+            }
             if let Some(violation) = self.witness.violation() {
                 bail!(violation);
             }
@@ -536,6 +540,10 @@ impl World {
             if is_regional && self.random.random_ratio(2, 3) {
                 self.stop_aiming()?;
                 self.outage()?;
+                continue;
+            }
+            if self.mesos.is_some() && self.clocks_jump && self.random.random_ratio(1, 16) {
+                self.darken_room()?;
                 continue;
             }
             if self.random.random_ratio(1, 8) {

@@ -19,6 +19,8 @@ pub(super) struct Stages {
     random: StdRng,
     /// How many more steps with a learner pass until one is isolated. `None`: none is.
     learner_after: Option<u32>,
+    /// Whether a node will lead without knowing the next new groups.
+    pub(super) hides_groups: bool,
 }
 
 impl Stages {
@@ -28,11 +30,16 @@ impl Stages {
         Self {
             random,
             learner_after,
+            hides_groups: false,
         }
     }
 }
 
 impl World {
+    pub(in crate::sim) fn hide_next_groups(&mut self) {
+        self.stages.hides_groups = true;
+    }
+
     /// Cuts off a node that has a part of a log, and does not know yet that it will vote.
     pub(super) fn isolate_learner(&mut self) -> Result<()> {
         if self.stages.learner_after.is_none() || !self.is_aiming || self.aimed.is_some() {

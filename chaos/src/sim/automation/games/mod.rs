@@ -25,10 +25,9 @@ use crate::combinations::{dynamic, referee, source};
 use crate::sim::steps::is_puppet;
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    // A run that ends under a wrong clock expires hours too early or too late.
     let means = Means {
         is_real: false,
-        expires_in: if users.shared.clocks_jump { 0 } else { 20 },
+        expires_in: 20,
     };
     let (mut games, mut functions, mut processes) = (0, 0, 0);
     while users.go_on(games) {
