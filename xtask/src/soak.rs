@@ -106,7 +106,10 @@ fn trials(release: bool) -> anyhow::Result<Vec<Trial>> {
     }));
     trials.extend(list("sim")?.lines().map(|name| Trial {
         name: format!("sim --subject {name}"),
-        arguments: format!(" --first {seed}"),
+        arguments: format!(
+            " --first {seed} --seeds {}",
+            if name == "scale" { 100 } else { 1_000 }
+        ),
     }));
     trials.extend(defects::all()?.iter().map(|defect| Trial {
         name: format!("sim --defect {}", defect.name),
