@@ -8,8 +8,8 @@ use rcgen::{
 };
 use time::OffsetDateTime;
 
-/// Certificates are valid from this long before now, because the clocks of nodes differ.
-const BACKDATED: Duration = Duration::from_secs(3600);
+/// Certificates are valid from this long before now. A node with a wrong clock must reach the others to get their time.
+const BACKDATED: Duration = Duration::from_secs(30 * 86_400);
 /// The longest common name of a certificate, in bytes (RFC 5280).
 const MAX_COMMON_NAME: usize = 64;
 

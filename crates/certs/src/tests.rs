@@ -151,7 +151,8 @@ fn a_certificate_is_loaded_only_while_it_is_valid() {
         late.contains("node.pem has expired; make a new certificate"),
         "{late}"
     );
-    let early = load_error(&folder, now() - 2 * DAY);
+    assert!(Identity::load(&folder, now() - 29 * DAY).is_ok());
+    let early = load_error(&folder, now() - 31 * DAY);
     assert!(early.contains("not valid yet; set the clocks"), "{early}");
 }
 

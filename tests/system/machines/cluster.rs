@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use meson_launcher::machines::{Machine, Plan};
 use meson_tests::{DEADLINE, needs, wait_for};
 
-use super::{Apart, run, serve, succeeds, until};
+use super::{Apart, run, serve, until};
 
 const WORKFLOW: &str = r#"
 make = command(
@@ -118,7 +118,7 @@ fn first_node_after_a_power_cut_may_have_a_wrong_clock() {
     fs::write(laptop.file("training.star"), TRAINING).unwrap();
     run(
         laptop,
-        "mesonctl deploy tick.star; mesonctl run training.star --id training-1",
+        "mesonctl deploy tick.star; mesonctl run training.star --key once",
     );
     until(agent, "test -e /tmp/starts");
     next_time_has_its_run(agent);
@@ -145,9 +145,7 @@ assert {it[\"leader\"] for it in json.load(sys.stdin)[\"shards\"]} == {1}'",
 
     run(agent, "touch /tmp/stop");
     let seconds = DEADLINE.as_secs();
-    assert!(succeeds(
-        laptop,
-        &format!("timeout {seconds} mesonctl wait training-1")
-    ));
+    let wait = format!("timeout {seconds} mesonctl run training.star --key once --wait");
+    run(laptop, &wait);
     assert_eq!(run(agent, "wc -l </tmp/starts"), "1");
 }
