@@ -97,7 +97,7 @@ impl Engine {
 
     /// Serves a call if this coordinator leads the shard.
     async fn lead(&self, shard: ShardId, serve: Serve<ActorLeader>) -> Bytes {
-        // A node that has lost its data opens the later shards only when it has the topology again.
+        // A node that starts with an old disk lacks the shards that were added since.
         let Some(shard) = self.node.consensus().shard(shard) else {
             return encode(&PeerAnswer::NotLeader { leader: None });
         };
