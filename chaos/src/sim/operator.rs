@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use meson_consensus::{CannotApply, NodeId, ShardId, StateMachine, Transaction};
 use meson_core::{definition::Replication, version::ClusterVersion};
 use meson_engine::{Engine, ErrorKind, ShardMachine};
@@ -18,8 +17,8 @@ use super::{
     node::{Release, Request, Task, member},
 };
 
-/// How often the operator tries to finish an upgrade that a node has taken back.
-const MISTAKEN_TRIES: u64 = 24;
+/// Milliseconds for which a node stays downgraded while disks fail.
+const WAIT_FOR_REPAIR: u64 = 20_000;
 
 impl StateMachine for Release {
     fn short_lived(&self) -> &'static [&'static [u8]] {
@@ -83,19 +82,30 @@ impl Operator {
             self.install(node, Release::Present).await;
         }
         if self.random.random() {
-            let node = self.random.random_range(1..=FOUNDERS);
+            // Node 1 usually leads the first shard.
+            let node = self.random.random_range(0..=FOUNDERS).max(1);
             self.install(node, Release::Previous).await;
             self.wait_up_to(1_000).await;
-            // A node that is being repaired does not know all members.
-            let tries = (0..MISTAKEN_TRIES).map(async |turn| {
-                sleep(Duration::from_millis(250 * turn)).await;
-                let other = (node + turn % 2) % FOUNDERS + 1;
-                self.client.ask(other, finish_upgrade).await
-            });
-            join_all(tries).await;
+            self.client.ask(node % FOUNDERS + 1, finish_upgrade).await;
+            self.ask_node_in_repair(node).await;
             self.install(node, Release::Present).await;
         }
         self.client.insist(finish_upgrade).await;
+    }
+
+    /// Tries to finish the upgrade on a node that does not know the downgraded one, because it has lost its data.
+    async fn ask_node_in_repair(&self, downgraded: u64) {
+        let end = self.client.wire.now() + WAIT_FOR_REPAIR;
+        while self.client.wire.now() < end && !self.client.directory.lock().spoiled.is_empty() {
+            let running = self.client.directory.lock().running.clone();
+            for (node, services) in running {
+                let members = services.consensus.members().borrow().clone();
+                if node != downgraded && !members.contains_key(&NodeId::new(downgraded)) {
+                    self.client.ask(node, finish_upgrade).await;
+                }
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
     }
 
     async fn install(&mut self, node: u64, release: Release) {

@@ -4,13 +4,16 @@ use std::{pin::pin, time::Duration};
 
 use anyhow::{Result, ensure};
 use futures::future::join;
+use meson_protocol::api::SubmitRun;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::users::{Users, compile, output};
+use super::users::{Users, compile, fields, output};
 use crate::sim::{client::NODES, coordinator::SHARDS, node::Request, wire::Place};
 
-/// Time for a node to start, and for one that is cut off to accept a run.
+/// Time for nodes to start while one member is silent. That one still trusts their last reports.
+const RESTART: Duration = Duration::from_millis(1_100);
+/// Time for a node that is cut off to accept a run.
 const MOMENT: Duration = Duration::from_millis(150);
 const DEPOSED_FOR: Duration = Duration::from_secs(6);
 
@@ -44,7 +47,6 @@ pub(super) async fn story(users: Users) -> Result<String> {
             deposed.inspect(|node| isolate(&users, *node, false));
             early.await;
         }
-        let params = json!({ "prefix": prefix });
         deposed.inspect(|node| users.turn_to(*node));
         let reconnect = async {
             if let Some(node) = deposed {
@@ -52,7 +54,13 @@ pub(super) async fn story(users: Users) -> Result<String> {
                 isolate(&users, node, false);
             }
         };
-        let submit = users.submit("ml", &definition, &prefix, params);
+        // A key would be looked up first, which needs a leader.
+        let request = SubmitRun {
+            id: Some(format!("waiting-{}", runs.len()).parse()?),
+            params: fields(json!({ "prefix": prefix })),
+            ..SubmitRun::new(definition.clone())
+        };
+        let submit = users.submit_with("ml", request);
         runs.push(join(submit, reconnect).await.0);
         // The step may not wait yet, and the signals of other rounds do not match.
         users.rest(3_000).await;
@@ -77,12 +85,12 @@ async fn depose(users: &Users, shard: usize) -> Option<u64> {
     let (leader, _) = running
         .iter()
         .find(|(_, it)| it.consensus.shards()[shard].leadership().borrow().local)?;
+    let others = Vec::from_iter(running.keys().copied().filter(|it| it != leader));
+    users.turn_to(*others.first()?);
     isolate(users, *leader, true);
-    for node in running.keys().rev().filter(|it| *it != leader) {
-        directory.lock().requests.push((*node, Request::Restart));
-        users.turn_to(*node);
-        sleep(MOMENT).await;
-    }
+    let restarts = others.iter().map(|it| (*it, Request::Restart));
+    directory.lock().requests.extend(restarts);
+    sleep(RESTART).await;
     Some(*leader)
 }
 

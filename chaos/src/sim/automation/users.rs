@@ -275,6 +275,10 @@ impl Users {
             params: fields(params),
             ..SubmitRun::new(definition.clone())
         };
+        self.submit_with(owner, request).await
+    }
+
+    pub(super) async fn submit_with(&self, owner: Name, request: SubmitRun) -> RunId {
         let submit = async |engine: Engine, (request, by)| engine.submit_for(request, by).await;
         self.request((request, by(owner)), submit).await.0.id
     }

@@ -14,15 +14,19 @@ use meson_engine::{machine::stored_version, standby::SET_ASIDE};
 use rand::{RngExt, seq::IndexedRandom};
 
 use super::World;
-use crate::sim::{
-    coordinator::SHARDS,
-    node::{Request, copy_folder, shards},
-};
+use crate::sim::node::{Request, copy_folder, shards};
 
 /// Milliseconds for a repair without further faults.
 const REPAIR: u64 = 120_000;
 /// Milliseconds in which the load reaches each shard.
 const COMMITS: u64 = 10_000;
+/// Milliseconds in which the load commits entries with their times.
+const DIVERGES: u64 = 2_000;
+/// Milliseconds in which draining nodes give up their shards.
+const HANDOVER: u64 = 1_000;
+/// Most schedules start a run at each multiple of this time. The exchange of a disk comes a moment earlier.
+const SCHEDULES_MEET: u64 = 3_000;
+const BEFORE_STARTS: u64 = 60;
 
 #[derive(Default)]
 pub(super) struct Disks {
@@ -30,6 +34,8 @@ pub(super) struct Disks {
     victim: Option<(u64, FolderId)>,
     /// The disk of the last victim before its fault.
     former: Option<(u64, PathBuf)>,
+    /// The number of its shards.
+    former_shards: usize,
     /// A node may notice an old copy at any later time, or never. So no other disk may fail after it.
     is_rewound: bool,
     /// The fault model is left, so Raft's promises do not hold.
@@ -87,23 +93,16 @@ impl World {
 
     /// Spoils a disk, unless the last one is still bad. Its repair runs during the following faults.
     pub(super) fn spoil_disk(&mut self) -> Result<()> {
+        let is_outdated = self.let_former_disk_lead()?;
         let registered = Vec::from_iter(self.directory.lock().registered.clone());
         let former = self
             .disks
             .former
             .clone()
-            .filter(|_| self.random.random_ratio(1, 4));
-        // The others still send it the calls for a shard that it has not opened again.
-        let leads_added_shard = |node: &&u64| {
-            self.directory.get(**node).is_some_and(|it| {
-                let mut added = it.consensus.shards().iter().skip(SHARDS.into());
-                added.any(|it| it.leadership().borrow().local)
-            })
-        };
+            .filter(|_| is_outdated || self.random.random_ratio(1, 4));
         let chosen = former
             .as_ref()
             .map(|it| &it.0)
-            .or(registered.iter().find(leads_added_shard))
             .or(registered.choose(&mut self.random));
         let Some((node, services)) = chosen.and_then(|it| Some((*it, self.directory.get(*it)?)))
         else {
@@ -119,6 +118,7 @@ impl World {
         self.kill(&[node], None)?;
         let (mut data, copy) = (self.nodes[&node].data.clone(), self.copy_disk(node)?);
         self.disks.former = Some((node, copy.clone()));
+        self.disks.former_shards = services.consensus.shards().len();
         let journal = shards(&data).join("node/db/0.jnl");
         let name = match (&former, self.random.random_range(0..6)) {
             (Some((_, former)), _) => {
@@ -150,6 +150,21 @@ impl World {
         };
         self.disks.victim = Some((node, services.consensus.folder()));
         self.insert_disk(node, data, name, former.is_none())
+    }
+
+    /// Returns whether the former disk lacks shards. Its node then leads them, so that it gets their calls after the exchange.
+    fn let_former_disk_lead(&mut self) -> Result<bool> {
+        let Some(node) = self.disks.former.as_ref().map(|it| it.0) else {
+            return Ok(false);
+        };
+        let services = self.directory.get(node);
+        let shards = services.and_then(|it| it.with_engine(|it| it.cluster().shards.len()));
+        let is_outdated = shards > Some(self.disks.former_shards) && self.is_repaired();
+        if is_outdated {
+            let due = (self.now + HANDOVER).next_multiple_of(SCHEDULES_MEET);
+            self.let_lead(node, due - BEFORE_STARTS - self.now)?;
+        }
+        Ok(is_outdated)
     }
 
     fn copy_disk(&mut self, node: u64) -> Result<PathBuf> {
@@ -221,6 +236,8 @@ impl World {
         while !(self.shards_commit()? && self.shards_commit()?) {
             ensure!(self.now < 5 * REPAIR, "nodes 1 and 2 commit nothing");
         }
+        // From the same disk, node 2 can lead the same term again, and begin it with the same entries.
+        self.pass(DIVERGES)?;
         self.kill(&[2], None)?;
         self.pass(1_000)?;
         let logs =

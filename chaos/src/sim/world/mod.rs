@@ -28,7 +28,9 @@ use super::{
     client::Client,
     host::Host,
     mesos::Mesos,
-    node::{Directory, Link, MachineClock, Release, Request, Services, Start, copy_folder, shards},
+    node::{
+        Directory, Link, MachineClock, Release, Request, Services, Start, Task, copy_folder, shards,
+    },
     pool::Cluster,
     wire::{Place, Process, Wire},
     witness::Witness,
@@ -561,6 +563,10 @@ impl World {
             self.end(&fault)?;
         }
         self.kill_after_truncation()?;
+        // New groups often come late.
+        if self.spoils_disks && self.directory.lock().task == Task::Reshape {
+            self.spoil_disk()?;
+        }
         self.is_aiming = true;
         let calm = self.random.random_range(0..3_000);
         self.pass(calm)?;

@@ -1,7 +1,6 @@
 //! Faults for the moments in which whole coordinators can start a run too early, twice or not at all.
 
 use anyhow::Result;
-use meson_protocol::api::Group;
 use rand::{RngExt, seq::SliceRandom};
 
 use super::{Fault, World};
@@ -38,18 +37,14 @@ impl World {
 
     /// When new groups come into use, keeps that from one node, and lets it lead all shards.
     pub(super) fn lead_with_former_groups(&mut self) -> Result<()> {
-        let (running, may_happen) = {
-            let nodes = self.directory.lock();
-            (nodes.running.clone(), nodes.uninformed.is_none())
-        };
-        if !may_happen || !self.stages.hides_groups {
+        if !self.stages.hides_groups {
             return Ok(());
         }
+        let running = self.directory.lock().running.clone();
         let counts = running.iter().filter_map(|(node, services)| {
             let cluster = services.with_engine(meson_engine::Engine::cluster)?;
             let is_member = cluster.nodes.iter().any(|it| it.id == *node);
-            let shards: u16 = cluster.groups.iter().map(|it: &Group| it.shards).sum();
-            is_member.then_some((shards, *node))
+            is_member.then_some((cluster.groups.len(), *node))
         });
         let counts = Vec::from_iter(counts);
         let Some((&(fewest, late), &(most, _))) = counts.iter().min().zip(counts.iter().max())
@@ -65,10 +60,18 @@ impl World {
         self.directory.lock().uninformed = Some(late);
         self.drain(late, true);
         self.pass(OTHERS_LEAD)?;
-        running.keys().for_each(|it| self.drain(*it, *it != late));
-        self.pass(LATE_NODE_LEADS)?;
-        running.keys().for_each(|it| self.drain(*it, false));
+        self.let_lead(late, LATE_NODE_LEADS)?;
         self.directory.lock().uninformed = None;
+        Ok(())
+    }
+
+    /// Drains all other nodes for some milliseconds.
+    pub(super) fn let_lead(&mut self, node: u64, ms: u64) -> Result<()> {
+        self.nodes
+            .keys()
+            .for_each(|it| self.drain(*it, *it != node));
+        self.pass(ms)?;
+        self.nodes.keys().for_each(|it| self.drain(*it, false));
         Ok(())
     }
 
