@@ -58,7 +58,7 @@ pub(crate) enum PeerAnswer {
     /// From the leader of the shard. [`LeaderAnswer`] reads and writes its content.
     #[serde(skip_serializing)]
     Shard(IgnoredAny),
-    State(NodeState),
+    State(Box<NodeState>),
     Logs(Vec<ReplicaLog>),
     Topology(Box<Topology>),
     Checked(Checked),
@@ -151,7 +151,7 @@ pub(super) async fn fetch_state(
     let action = "fetch the state of a coordinator";
     let call = PeerCall::State;
     match ask(peers, node, &call, action, limit).await? {
-        PeerAnswer::State(state) => Ok(state),
+        PeerAnswer::State(state) => Ok(*state),
         other => Err(other.unexpected(action, node)),
     }
 }

@@ -43,7 +43,7 @@ impl Engine {
             },
             Ok(PeerCall::State) => {
                 self.node.leases().grant(from);
-                encode(&PeerAnswer::State(self.node.own_state()))
+                encode(&PeerAnswer::State(Box::new(self.node.own_state())))
             }
             Ok(PeerCall::Published { shard, index }) => {
                 self.node.follow_published(ShardId::new(shard), index).await;
