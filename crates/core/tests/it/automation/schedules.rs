@@ -83,6 +83,8 @@ fn only_a_queue_waits_for_its_run_in_a_former_region() {
         shard.waits = |starts| starts.version == 1;
         shard.wait(Duration::from_secs(15));
         shard.decide(shard.deployment("w", "", every(10, overlap), "us"));
+        // Ends the open request to the lost region, as its timeout does.
+        shard.restart(false);
         shard.wait(Duration::from_secs(10));
         assert_eq!(started(&shard), expected);
     }
