@@ -9,13 +9,6 @@ import { promisify } from "node:util";
 
 import * as restate from "@restatedev/restate-sdk";
 
-// The SDK uses this function of Node.js 22.
-Promise.withResolvers ??= () => {
-  const made = {};
-  made.promise = new Promise((resolve, reject) => Object.assign(made, { resolve, reject }));
-  return made;
-};
-
 const [port, admin, ingress, host = "127.0.0.1"] = process.argv.slice(2);
 // Steps of each run in the workload `many`, as in `worker.py`.
 const STEPS = 10;

@@ -75,7 +75,7 @@ def compile_programs(workspace: Path) -> list[Path]:
     has_interface = (workspace / "web/dist/index.html").is_file()
     if not (has_interface or os.environ.get("MESON_WEB_INTERFACE") or shutil.which("npm")):
         sys.exit(
-            "cannot build the web interface: npm is not installed; install Node.js 18 or later with npm "
+            "cannot build the web interface: npm is not installed; install Node.js 26 or later with npm "
             "(https://nodejs.org), or set MESON_WEB_INTERFACE=none to build without the web interface"
         )
     profile = os.environ.get("MESON_PROFILE") or "source"

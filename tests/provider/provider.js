@@ -14,7 +14,7 @@ const GROUPS = { author: ["staff", "ml-team"], guest: [] };
 const FORM = `<!doctype html><title>Test provider</title>
 <form><label>Account <input name="account"></label><button>Continue</button></form>`;
 
-// Node.js 20 can deadlock when it exports a generated key object as JWK. A key that it reads from PEM is safe.
+// Node.js can deadlock when it exports a generated key object as JWK. A key that it reads from PEM is safe.
 const pair = generateKeyPairSync("rsa", {
   modulusLength: 2048,
   publicKeyEncoding: { type: "spki", format: "pem" },

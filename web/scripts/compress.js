@@ -1,10 +1,9 @@
 // Writes a compressed copy beside each file of `dist`, which `mesond` sends to browsers.
 import { readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { brotliCompressSync, constants } from "node:zlib";
 
-const folder = fileURLToPath(new URL("../dist/", import.meta.url));
+const folder = join(import.meta.dirname, "../dist");
 for (const name of readdirSync(folder, { recursive: true })) {
   const path = join(folder, name);
   if (!/\.(html|js|css|svg|json)$/.test(name) || !statSync(path).isFile()) continue;

@@ -165,7 +165,11 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
             packages: &["slurm-wlm"],
         }],
     ),
-    Tool::debian(&["npm"], &web::NEEDS),
+    Tool {
+        names: &["npm"],
+        debian: &[],
+        install: |_| web::build(),
+    },
     Tool {
         names: &["chromium"],
         debian: &[setup::BROWSER],

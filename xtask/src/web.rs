@@ -8,20 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
-use crate::setup::{self, Need};
-use crate::shell::{has, prints, program, root, run_quietly, say};
-
-/// Debian has npm in a package of its own. Other packages of Node.js contain it.
-pub(crate) const NEEDS: [Need; 2] = [
-    Need {
-        installed: || has("node"),
-        packages: &["nodejs"],
-    },
-    Need {
-        installed: || has("npm"),
-        packages: &["npm"],
-    },
-];
+use crate::shell::{prints, program, root, run_quietly, say};
 
 /// Builds the web interface if its sources have changed.
 pub(crate) fn build() -> anyhow::Result<()> {
@@ -52,9 +39,8 @@ pub(crate) fn test() -> anyhow::Result<()> {
     run_quietly(npm(&root().join("web")).args(["run", "--silent", "test"]))
 }
 
-/// Installs Node.js if it is missing, and the packages of a folder if their list has changed.
+/// Installs the packages of a folder if their list has changed.
 pub(crate) fn install(folder: &Path) -> anyhow::Result<()> {
-    setup::debian(&NEEDS)?;
     let read = |name: &str| {
         let path = folder.join(name);
         std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
@@ -75,17 +61,20 @@ pub(crate) fn install(folder: &Path) -> anyhow::Result<()> {
     std::fs::write(&mark, wanted).with_context(|| format!("cannot write {}", mark.display()))
 }
 
-/// Checks a version like `v20.19.1` against a range like `>=18`.
+/// Checks a version like `v26.15.1` against a range like `>=26`. It is empty if Node.js is missing.
 fn check_version(found: &str, least: &str) -> anyhow::Result<()> {
     let least = least.trim_start_matches(">=");
     let numbers = |text: &str| -> Vec<u32> {
         let numbers = text.trim_start_matches('v').split('.');
         numbers.map_while(|number| number.parse().ok()).collect()
     };
+    let problem = match found {
+        "" => "Node.js is not installed".to_owned(),
+        _ => format!("Node.js {found} is too old"),
+    };
     ensure!(
         numbers(found) >= numbers(least),
-        "cannot build the web interface: Node.js {found} is too old; install version {least} or later from \
-         https://nodejs.org"
+        "cannot install packages of npm: {problem}; install version {least} or later from https://nodejs.org"
     );
     Ok(())
 }

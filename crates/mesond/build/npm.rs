@@ -7,7 +7,7 @@ use std::{fs, io};
 /// Folders of `web` that are not sources of the interface.
 const LEFT_OUT: [&str; 4] = ["dist", "node_modules", "stories", "test-results"];
 
-const REMEDY: &str = "the build needs Node.js 18 or later with npm (https://nodejs.org), and access to a registry \
+const REMEDY: &str = "the build needs Node.js 26 or later with npm (https://nodejs.org), and access to a registry \
     of npm; to build without the web interface, set MESON_WEB_INTERFACE=none";
 
 /// Builds the sources in `web` in the folder `copy`. Returns the folder with the result.
@@ -17,7 +17,7 @@ pub(crate) fn build(web: &Path, copy: &Path) -> io::Result<PathBuf> {
     }
     copy_sources(web, copy)?;
     // With NODE_ENV=production, npm would leave out the build tools.
-    run(copy, &["ci", "--include=dev", "--no-audit", "--no-fund"])?;
+    run(copy, &["ci", "--include=dev", "--engine-strict", "--no-audit", "--no-fund"])?;
     run(copy, &["run", "build"])?;
     // The packages have more than 200 MB.
     fs::remove_dir_all(copy.join("node_modules"))?;

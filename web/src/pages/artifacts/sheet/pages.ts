@@ -54,7 +54,7 @@ export async function readValues(
 function conversionOf(element: SchemaElement, meaning: Meaning | undefined) {
   if (!meaning) return { element, parsers };
   return {
-    element: { ...element, converted_type: "DATE" as const },
+    element: { ...element, converted_type: "DATE" as const, logical_type: undefined },
     parsers: { ...parsers, dateFromDays: (stored: number | bigint | Uint8Array) => exactOf(stored, meaning) },
   };
 }
