@@ -19,7 +19,10 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100.1
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: web/package.json
       - uses: mamba-org/setup-micromamba@v3
       - run: micromamba create --yes --channel conda-forge --prefix "$RUNNER_TEMP/deny" cargo-deny
       - run: '"$RUNNER_TEMP/deny/bin/cargo-deny" check advisories'

@@ -36,7 +36,10 @@ jobs:
         with:
           ref: refs/tags/${{ env.TAG }}
           persist-credentials: false
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100.1
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: web/package.json
       # The xtask of the tag compares GITHUB_REF with its version. After a start by hand, this variable names the ref
       # of the workflow file, and `env` cannot overwrite it. So the shell sets it for the command.
       - run: GITHUB_REF="refs/tags/$TAG" cargo xtask ${{ matrix.command }}

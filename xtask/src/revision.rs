@@ -1,4 +1,4 @@
-//! Builds programs of other revisions. They share this workspace's build folder, so dependencies are not built twice.
+//! Builds programs of other revisions. They share this workspace's build folder, so a dependency of the same version is built once.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -12,9 +12,12 @@ inputs:
 runs:
   using: composite
   steps:
-    - uses: dtolnay/rust-toolchain@1.95.0
+    - uses: dtolnay/rust-toolchain@1.100.1
       with:
         components: clippy, rustfmt
+    - uses: actions/setup-node@v6
+      with:
+        node-version-file: web/package.json
     - uses: mamba-org/setup-micromamba@v3
     - uses: Swatinem/rust-cache@v2
       with:

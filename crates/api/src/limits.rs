@@ -5,7 +5,6 @@
 //! uses none. Responses with bundles have the same amount. The operating system closes the connection of a
 //! client that does not read its response. So an event stream can last forever, but only while it is read.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -145,7 +144,7 @@ impl Bodies {
         drop(memory);
         let chunks = (0..size).step_by(CHUNK).map(move |from| {
             let _held = &held;
-            Ok::<_, Infallible>(bytes.slice(from..size.min(from + CHUNK)))
+            Ok::<_, !>(bytes.slice(from..size.min(from + CHUNK)))
         });
         Ok(HttpResponse::Ok()
             .content_type("application/octet-stream")

@@ -6,7 +6,6 @@
 //! [server-sent events]: https://html.spec.whatwg.org/multipage/server-sent-events.html
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -154,7 +153,7 @@ struct Body {
 
 impl Body {
     /// Returns the next part. `None`: the token has expired, other owners are private, or the coordinator stops.
-    async fn next(mut self) -> Option<(Result<Bytes, Infallible>, Self)> {
+    async fn next(mut self) -> Option<(Result<Bytes, !>, Self)> {
         loop {
             let batch = tokio::select! {
                 biased;

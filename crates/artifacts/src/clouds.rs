@@ -86,10 +86,7 @@ impl Bucket {
         }
         let prefix = Path::parse(prefix).map_err(|error| error.to_string())?;
         // reqwest is built without a TLS provider, so it uses that of the process.
-        if rustls::crypto::CryptoProvider::get_default().is_none() {
-            // An error means that another thread has set one.
-            let _ = rustls::crypto::ring::default_provider().install_default();
-        }
+        meson_certs::install_crypto();
         let authority = config.options.get(CA_FILE).map(|it| read(it));
         let (authority, certificates) = authority.transpose()?.unzip();
         let (store, signing) = open(Settings {

@@ -107,7 +107,7 @@ impl Identity {
         let other = |error: &dyn fmt::Display| {
             Rejection::Other(format!("would not be accepted ({error})"), ISSUE)
         };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::crypto::crypto();
         let verifier = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), provider)
             .build()
             .map_err(|error| other(&error))?;

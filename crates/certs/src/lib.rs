@@ -29,11 +29,13 @@
 //! | `files` | names of files; writes folders atomically |
 //! | `pem` | reads certificates and keys |
 //! | `name` | numbers and DNS names of nodes |
+//! | `crypto` | the algorithms of TLS |
 //! | `errors` | [`CertError`] |
 //!
 //! An import points only down this table.
 
 mod authority;
+mod crypto;
 mod errors;
 mod files;
 mod identity;
@@ -48,6 +50,7 @@ mod server;
 mod tests;
 
 pub use authority::{AUTHORITY_VALIDITY, Authority, NodeFiles};
+pub use crypto::{crypto, install_crypto};
 pub use errors::CertError;
 pub use files::{
     AUTHORITY_CERTIFICATE, AUTHORITY_KEY, COORDINATORS_FOLDER, INTERMEDIATE_CERTIFICATE,

@@ -83,7 +83,7 @@ pub(crate) fn certified(
     chain: &[CertificateDer<'static>],
     key: &PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, rustls::Error> {
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = crate::crypto::crypto();
     CertifiedKey::from_der(chain.to_vec(), key.clone_key(), &provider)
 }
 

@@ -96,7 +96,7 @@ impl ServerCertificate {
     /// # Errors
     /// The crypto library does not support one of these versions.
     pub fn config(&self) -> Result<ServerConfig, CertError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::crypto::crypto();
         let current: Arc<dyn ResolvesServerCert> = self.0.clone();
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -64,7 +64,7 @@ fn load_error(folder: &Path, now: SystemTime) -> String {
 
 /// Returns whether a client that trusts `roots` accepts a certificate for a server name.
 fn accepts(roots: &Arc<RootCertStore>, chain: &[CertificateDer<'static>], name: &str) -> bool {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::crypto::crypto();
     let verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider)
         .build()
         .unwrap();

@@ -8,7 +8,6 @@
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
@@ -57,9 +56,9 @@ impl From<String> for Owner {
 }
 
 impl FromStr for Owner {
-    type Err = Infallible;
+    type Err = !;
 
-    fn from_str(name: &str) -> Result<Self, Infallible> {
+    fn from_str(name: &str) -> Result<Self, !> {
         Ok(name.into())
     }
 }

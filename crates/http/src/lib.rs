@@ -17,8 +17,8 @@ pub const LOOPBACK: &str = "localhost,localhost.,127.0.0.0/8,::1,::ffff:127.0.0.
 /// Returns the builder for every HTTP client. One that must not use a proxy adds `no_proxy()`.
 #[expect(clippy::disallowed_methods, reason = "this is the one builder")]
 pub fn client_builder() -> ClientBuilder {
-    // reqwest needs a TLS provider, even for plain HTTP. An error means that one is installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    // reqwest needs a TLS provider, even for plain HTTP.
+    meson_certs::install_crypto();
     let proxies = Proxies::from_env();
     let http = proxies.http.and_then(|url| Proxy::http(url).ok());
     let https = proxies.https.and_then(|url| Proxy::https(url).ok());
@@ -86,7 +86,7 @@ pub fn is_loopback(url: &Uri) -> bool {
 fn is_listed(hosts: &str, url: &Uri) -> bool {
     // The matcher applies its list only if it has a proxy.
     let matcher = Matcher::builder().all("http://proxy.invalid").no(hosts);
-    matcher.build().intercept(url).is_none()
+    matcher.build_lossy().intercept(url).is_none()
 }
 
 #[cfg(test)]

@@ -423,7 +423,6 @@ pub(crate) fn message(error: &Error) -> String {
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
-    use std::convert::Infallible;
     use std::sync::{Arc, Mutex};
 
     use http::{Request, Response};
@@ -444,7 +443,7 @@ mod tests {
             let next = answers.lock().unwrap().pop_front();
             let (status, body) = next.expect("one request too many");
             let body = Body::from(body.to_string().into_bytes());
-            std::future::ready(Ok::<_, Infallible>(
+            std::future::ready(Ok::<_, !>(
                 Response::builder().status(status).body(body).unwrap(),
             ))
         });

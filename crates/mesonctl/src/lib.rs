@@ -210,8 +210,7 @@ pub fn main(sdk: &'static [(&str, &[u8])]) -> ExitCode {
     let cli = read(matches.unwrap_or_else(|error| std::process::exit(error.exit_code())));
     let otherwise = parsed.otherwise.map(|it| read(it).command);
     exit_if_output_is_closed();
-    // rustls needs a default crypto provider before the first connection.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    meson_certs::install_crypto();
     // The harness has a runtime with more threads.
     if let Command::Chaos(args) = &cli.command {
         return chaos::run(args, &cli.connection, cli.json).unwrap_or_else(Failure::report);

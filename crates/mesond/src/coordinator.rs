@@ -466,7 +466,7 @@ mod tests {
 
     #[test]
     fn metrics_reference_matches_the_registry() {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        meson_certs::install_crypto();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.toml");
         let store = folder.path().join("store").display().to_string();

@@ -153,8 +153,7 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)
         .init();
-    // rustls needs a default crypto provider before the first connection.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    meson_certs::install_crypto();
     let outcome = match command {
         Command::Dev(options) => system::run(dev::run(options, interface)),
         Command::Start(it) => system::run(coordinator::run(it.config, it.node, interface)),

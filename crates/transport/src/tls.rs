@@ -37,7 +37,7 @@ pub(crate) fn settings(
         node: identity.id(),
         reason: error.to_string(),
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = meson_certs::crypto();
     let chain = identity.chain().to_vec();
 
     // Sessions are not resumed. So each connection needs a certificate that is valid now.

@@ -14,7 +14,7 @@ impl Permit {
     /// Takes one of `capacity` places. Returns `None` if all are taken.
     pub(super) fn take(in_flight: &Arc<AtomicUsize>, capacity: usize) -> Option<Self> {
         in_flight
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |n| {
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |n| {
                 (n < capacity).then_some(n + 1)
             })
             .ok()

@@ -33,7 +33,7 @@ pub(super) struct Results {
     late: Vec<NodeId>,
 }
 
-/// A request in progress. openraft drops it at its time limit.
+/// A request in progress. It counts when it ends or is dropped.
 struct Ballot<'a> {
     ballots: &'a Ballots,
     to: NodeId,

@@ -15,8 +15,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use serde::de::DeserializeOwned;
@@ -345,7 +345,7 @@ fn answers(
     source: Box<dyn FrameSource>,
     sender: JoinSet<()>,
     peer: Peer,
-) -> impl Stream<Item = Result<StreamAppendResult<Types>, RPCError<Types>>> + Send {
+) -> impl Stream<Item = Result<AppendResult<Types>, RPCError<Types>>> + Send {
     futures::stream::unfold(Some((source, sender, peer)), |open| async move {
         let (mut source, sender, peer) = open?;
         let answer = match source.next().await {
@@ -355,7 +355,7 @@ fn answers(
         };
         peer.traffic.received(MessageKind::Answer, answer.len());
         let answer = decode_plain::<Answer<record::Streamed>>(&answer)
-            .map(|answer| answer.and_then(StreamAppendResult::<Types>::restore));
+            .map(|answer| answer.and_then(AppendResult::<Types>::restore));
         match answer {
             Ok(Ok(Ok(flushed))) => {
                 if let Some(flushed) = &flushed {
@@ -389,12 +389,14 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
+        Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
+            // Only the stream of a heartbeat has a known length.
+            let is_heartbeat = input.size_hint() == (1, Some(1));
             let open = self.network.open(self.target, self.shard);
             let deadline = Instant::now() + option.hard_ttl();
             let FrameStream { mut sink, source } = match timeout_at(deadline, open).await {
@@ -411,7 +413,6 @@ impl RaftNetworkV2<Types> for Peer {
                 sent.map_err(network_error)?;
             }
             // The check follows the opening, so that the stream cannot lead to a later process than the checked one.
-            // It is a part of the answers, because openraft can cancel only those.
             let peer = self.clone();
             let checked = async move {
                 if let Err(error) = peer.check_history().await {
@@ -427,7 +428,13 @@ impl RaftNetworkV2<Types> for Peer {
                 ));
                 answers(source, sender, peer).boxed()
             };
-            Ok(futures::stream::once(checked).flatten().boxed())
+            let answers = futures::stream::once(checked).flatten();
+            Ok(if is_heartbeat {
+                // openraft sends no further heartbeat to this replica until the stream ends.
+                answers.take_until(sleep_until(deadline)).boxed()
+            } else {
+                answers.boxed()
+            })
         })
     }
 
@@ -435,9 +442,11 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         self.check_history().await?;
-        self.call(&Request::Append(rpc.record()), &option).await
+        let request = Request::Append(rpc.record());
+        let answer: record::Appended = self.call_plain(&request, &option).await?;
+        answer.result_of(&rpc).map_err(invalid_answer)
     }
 
     async fn vote(

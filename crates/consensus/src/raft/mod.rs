@@ -254,7 +254,7 @@ pub(crate) async fn step_down(raft: &ShardRaft, node: u64, last_log_id: Option<L
     let nonexistent = !node;
     let vote = Vote::new(metrics.current_term + 1, nonexistent);
     let mut request = VoteRequest::new(vote, last_log_id);
-    request.leadership_transfer = true;
+    request.leadership_transfer_from = Some(metrics.vote);
     match raft.vote(request).await {
         Ok(response) if !response.vote_granted => {
             tracing::warn!(node, "could not step down: the log grew meanwhile");

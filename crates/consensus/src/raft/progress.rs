@@ -16,7 +16,7 @@ use std::{
 };
 
 use openraft::{
-    raft::{StreamAppendError, StreamAppendResult},
+    raft::{AppendError, AppendResult},
     type_config::async_runtime::watch::WatchReceiver as _,
 };
 
@@ -90,8 +90,8 @@ impl ReplicaProgress {
 }
 
 /// Returns whether an answer proves that a replica has lost entries up to `acknowledged`.
-pub(super) fn proves_loss(answer: &StreamAppendResult<Types>, acknowledged: LogId) -> bool {
-    matches!(answer, Err(StreamAppendError::Conflict(at)) if at.index <= acknowledged.index)
+pub(super) fn proves_loss(answer: &AppendResult<Types>, acknowledged: LogId) -> bool {
+    matches!(answer, Err(AppendError::Conflict { log_id, .. }) if log_id.index <= acknowledged.index)
 }
 
 /// Checks on the replica itself whether it lacks entries up to `acknowledged`. The leader's request
@@ -113,7 +113,12 @@ mod tests {
 
     #[test]
     fn only_a_conflict_in_acknowledged_entries_proves_a_loss() {
-        let conflict = |index| Err(StreamAppendError::Conflict(at(index)));
+        let conflict = |index| {
+            Err(AppendError::Conflict {
+                log_id: at(index),
+                hint: None,
+            })
+        };
         assert!(proves_loss(&conflict(7), at(7)));
         assert!(proves_loss(&conflict(3), at(7)));
         // The leader searches for the first difference of the logs from there on.

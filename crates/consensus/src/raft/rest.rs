@@ -112,10 +112,13 @@ impl Rest {
 
     fn begin(&self) {
         self.raft.runtime_config().tick(false);
+        self.raft.runtime_config().elect(false);
         self.resting.store(true, SeqCst);
     }
 
     /// Ends the rest. Returns whether the replica rested.
+    ///
+    /// Elections stay off until the next look of [`keep`], so that a heartbeat can renew the leader's lease first.
     pub(crate) fn end(&self) -> bool {
         let rested = self.resting.load(SeqCst) && self.resting.swap(false, SeqCst);
         if rested {
@@ -283,9 +286,12 @@ impl Rest {
         };
         let may = pacer.look(&self.peers.ballots.take(), silent, election);
         let last = self.raft.data_metrics().borrow_watched().last_log;
-        self.raft
-            .runtime_config()
-            .elect(may && last >= self.erased && self.is_listed());
+        let may = may && !self.resting.load(SeqCst) && last >= self.erased && self.is_listed();
+        let switches = self.raft.runtime_config();
+        // Each call wakes the replica.
+        if switches.is_elect_enabled() != may {
+            switches.elect(may);
+        }
     }
 
     /// While a later folder receives the log, its members are old ones, which name an earlier folder of this node as a voter.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use openraft::type_config::async_runtime::watch::WatchReceiver as _;
 use openraft::{
     alias::SnapshotOf,
     raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse},
@@ -136,12 +137,17 @@ async fn answer(
     match request {
         Request::Append(rpc) => {
             let rpc = restore(rpc)?;
-            reply(raft.append_entries(rpc).await)
+            let result = raft.append_entries(rpc).await;
+            let answer = result.as_ref().map(record::Appended::of);
+            encode_plain(&answer.map_err(ToString::to_string))
         }
         Request::Vote(rpc) => {
-            let rpc: VoteRequest<Types> = restore(rpc)?;
+            let mut rpc: VoteRequest<Types> = restore(rpc)?;
             if rpc.last_log_id < rest.erased {
                 return refuse_candidate();
+            }
+            if let Some(leader) = &mut rpc.leadership_transfer_from {
+                *leader = raft.server_metrics().borrow_watched().vote;
             }
             reply_to_candidate(rest, raft.vote(rpc).await)
         }

@@ -15,9 +15,8 @@ use openraft::{
     EntryPayload, Membership as Voters,
     entry::RaftEntry,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-        StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -256,24 +255,31 @@ pub(crate) enum Appended {
     HigherVote(VoteRecord),
 }
 
-impl Recorded for AppendEntriesResponse<Types> {
-    type Record = Appended;
-
-    fn record(&self) -> Appended {
-        match self {
-            Self::Success => Appended::All,
-            Self::PartialSuccess(upto) => Appended::UpTo(upto.as_ref().map(Recorded::record)),
-            Self::Conflict => Appended::Conflict,
-            Self::HigherVote(vote) => Appended::HigherVote(vote.record()),
+impl Appended {
+    pub(crate) fn of(result: &AppendResult<Types>) -> Self {
+        match result {
+            // openraft takes all entries of a request, or none.
+            Ok(_) => Self::All,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.record()),
         }
     }
 
-    fn restore(record: Appended) -> Result<Self, String> {
-        Ok(match record {
-            Appended::All => Self::Success,
-            Appended::UpTo(upto) => Self::PartialSuccess(restore_option(upto)?),
-            Appended::Conflict => Self::Conflict,
-            Appended::HigherVote(vote) => Self::HigherVote(Vote::restore(vote)?),
+    /// Returns the result of `request` with this answer.
+    pub(crate) fn result_of(
+        self,
+        request: &AppendEntriesRequest<Types>,
+    ) -> Result<AppendResult<Types>, String> {
+        let (before, last) = (request.prev_log_id, request.entries.last());
+        AppendResult::<Types>::restore(match self {
+            Self::All => Streamed::UpTo(last.map(|it| it.log_id).or(before).map(|it| it.record())),
+            Self::UpTo(upto) => Streamed::UpTo(upto),
+            Self::Conflict => Streamed::Conflict(
+                before
+                    .ok_or("the start of the log has a conflict")?
+                    .record(),
+            ),
+            Self::HigherVote(vote) => Streamed::HigherVote(vote),
         })
     }
 }
@@ -286,22 +292,25 @@ pub(crate) enum Streamed {
     HigherVote(VoteRecord),
 }
 
-impl Recorded for StreamAppendResult<Types> {
+impl Recorded for AppendResult<Types> {
     type Record = Streamed;
 
     fn record(&self) -> Streamed {
         match self {
             Ok(upto) => Streamed::UpTo(upto.as_ref().map(Recorded::record)),
-            Err(StreamAppendError::Conflict(at)) => Streamed::Conflict(at.record()),
-            Err(StreamAppendError::HigherVote(vote)) => Streamed::HigherVote(vote.record()),
+            Err(AppendError::Conflict { log_id, .. }) => Streamed::Conflict(log_id.record()),
+            Err(AppendError::HigherVote(vote)) => Streamed::HigherVote(vote.record()),
         }
     }
 
     fn restore(record: Streamed) -> Result<Self, String> {
         Ok(match record {
             Streamed::UpTo(upto) => Ok(restore_option(upto)?),
-            Streamed::Conflict(at) => Err(StreamAppendError::Conflict(LogId::restore(at)?)),
-            Streamed::HigherVote(vote) => Err(StreamAppendError::HigherVote(Vote::restore(vote)?)),
+            Streamed::Conflict(at) => Err(AppendError::Conflict {
+                log_id: LogId::restore(at)?,
+                hint: None,
+            }),
+            Streamed::HigherVote(vote) => Err(AppendError::HigherVote(Vote::restore(vote)?)),
         })
     }
 }
@@ -322,14 +331,15 @@ impl Recorded for VoteRequest<Types> {
         Candidacy {
             vote: self.vote.record(),
             last: self.last_log_id.as_ref().map(Recorded::record),
-            transfer: self.leadership_transfer,
+            transfer: self.leadership_transfer_from.is_some(),
         }
     }
 
     fn restore(record: Candidacy) -> Result<Self, String> {
         let vote = Vote::restore(record.vote)?;
         let mut request = Self::new(vote, restore_option(record.last)?);
-        request.leadership_transfer = record.transfer;
+        // The record does not name the leader. The voter puts in the one that it follows.
+        request.leadership_transfer_from = record.transfer.then_some(vote);
         Ok(request)
     }
 }

@@ -203,13 +203,10 @@ impl RecordKey {
     /// Decodes the output of [`encode`](Self::encode). `None`: the bytes are not a key.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (&tag, rest) = bytes.split_first()?;
-        if rest.len() % 4 != 0 {
+        let (words, []) = rest.as_chunks() else {
             return None;
-        }
-        let mut numbers: Vec<u32> = rest
-            .chunks_exact(4)
-            .map(|b| u32::from_be_bytes([b[0], b[1], b[2], b[3]]))
-            .collect();
+        };
+        let mut numbers: Vec<u32> = words.iter().copied().map(u32::from_be_bytes).collect();
         let bare = numbers.is_empty();
         let instance = |numbers: Vec<u32>| {
             let (&node, path) = numbers.split_first()?;

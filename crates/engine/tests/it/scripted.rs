@@ -152,10 +152,7 @@ impl BrokerFactory for Failing {
 
     fn start(&self, supervisor: &Supervisor, context: BrokerContext) -> Result<(), BoxError> {
         let left = |left: u32| left.checked_sub(1);
-        match self
-            .0
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, left)
-        {
+        match self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, left) {
             Ok(_) => Err("its certificate cannot be read".into()),
             Err(_) => self.1.start(supervisor, context),
         }

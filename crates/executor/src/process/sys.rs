@@ -1,6 +1,5 @@
 //! System calls for starting and waiting for processes. This is the only file of this crate with `unsafe` code.
 
-use std::convert::Infallible;
 use std::ffi::{CStr, CString, c_char};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
@@ -73,12 +72,7 @@ impl Launch<'_> {
     }
 
     #[allow(unsafe_code)]
-    fn exec(
-        &self,
-        parent: Pid,
-        argv: &[*const c_char],
-        env: &[*const c_char],
-    ) -> nix::Result<Infallible> {
+    fn exec(&self, parent: Pid, argv: &[*const c_char], env: &[*const c_char]) -> nix::Result<!> {
         dup2_stdin(self.streams[0])?;
         dup2_stdout(self.streams[1])?;
         dup2_stderr(self.streams[2])?;

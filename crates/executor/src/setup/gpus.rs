@@ -90,7 +90,7 @@ impl Claim {
         let (mut busy, mut samples, mut peak_mib) = (0, 0, None);
         let sample_regularly = async {
             if self.uuids.is_empty() {
-                return std::future::pending::<std::convert::Infallible>().await;
+                std::future::pending::<()>().await;
             }
             sleep(FIRST_SAMPLE).await;
             loop {
@@ -105,7 +105,7 @@ impl Claim {
         };
         let result = tokio::select! {
             result = work => result,
-            never = sample_regularly => match never {},
+            never = sample_regularly => never,
         };
         let usage = busy.checked_div(samples).zip(peak_mib);
         let usage = usage.map(|(busy_percent, mib)| GpuUsage {

@@ -428,7 +428,7 @@ impl Attempt<'_> {
         let step = self.gpus.measure(step);
         let ((result, gpu), interruption) = tokio::select! {
             served = Box::pin(training.serve(step, stop, |it| has_succeeded(&it.0))) => served,
-            never = report.follow(&self.context.changes) => match never {},
+            never = report.follow(&self.context.changes) => never,
         };
         drop(progress);
         let full_disk = self.workdir.make_room(self).await;

@@ -5,7 +5,6 @@
 //! 3. In the deploy mode `cluster`, it follows the driver. If it must stop first, it ends the driver.
 //! 4. After a success, it looks for files that were lost.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -202,7 +201,7 @@ impl Application<'_> {
         let failure = tokio::select! {
             result = &mut process => return result,
             failure = self.watch_shared_folder() => failure,
-            never = self.report_progress() => match never {},
+            never = self.report_progress() => never,
         };
         self.attempt.abandoned.notify_one();
         let usage = process
@@ -274,7 +273,7 @@ impl Application<'_> {
             .to_owned()
     }
 
-    async fn report_progress(&self) -> Infallible {
+    async fn report_progress(&self) -> ! {
         let (context, events) = (self.attempt.context, self.attempt.events);
         let report = |mut progress: Progress| {
             progress.message = self.secrets.masker().mask(&progress.message);
@@ -283,7 +282,7 @@ impl Application<'_> {
         let client = &context.http.system;
         if let Some(port) = self.launch.submission.ui_port() {
             let hosts = ["127.0.0.1", context.host()];
-            return progress::follow(client, hosts, port, events.task(), report).await;
+            progress::follow(client, hosts, port, events.task(), report).await;
         }
         loop {
             let page = self.launch.standalone.as_ref().and_then(Standalone::page);
@@ -294,7 +293,7 @@ impl Application<'_> {
                     message: String::new(),
                     url: Some(progress::page(host, port)),
                 });
-                return progress::follow(client, [host; 2], port, events.task(), report).await;
+                progress::follow(client, [host; 2], port, events.task(), report).await;
             }
             sleep(READ_EVERY).await;
         }

@@ -1,6 +1,5 @@
 //! Watches the processes or the container of an attempt: its time, its memory, and requests to stop it.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -64,9 +63,7 @@ impl<'a> Supervisor<'a> {
 
     /// Waits until the first process has ended.
     pub(super) async fn until_end(&mut self, process: &mut impl Supervised) -> EndCause {
-        let Err(cause) = self
-            .watch(process, std::future::pending::<Infallible>())
-            .await;
+        let Err(cause) = self.watch(process, std::future::pending::<!>()).await;
         cause
     }
 

@@ -7,7 +7,6 @@
 //!
 //! After a failure, it first writes the reason to `$MESON_SAVE.error`.
 
-use std::convert::Infallible;
 use std::fs;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -146,8 +145,8 @@ impl<'a> Training<'a> {
         let step = async {
             let result = tokio::select! {
                 result = step => result,
-                never = Box::pin(self.stop_if_hung()) => match never {},
-                never = self.kill_if_lost() => match never {},
+                never = Box::pin(self.stop_if_hung()) => never,
+                never = self.kill_if_lost() => never,
             };
             self.attempt.files.inspect();
             let is_done = has_succeeded(&result) && self.stop.borrow().is_none();
@@ -167,7 +166,7 @@ impl<'a> Training<'a> {
         let store = async {
             tokio::select! {
                 () = async { self.save_on_request().await; drop(self.reporting.lock().await); } => {}
-                never = self.follow_metrics() => match never {},
+                never = self.follow_metrics() => never,
             }
             if !self.attempt.files.is_untouched() {
                 let _ = timeout(FINISH_WITHIN, self.finish_metrics()).await;
@@ -193,13 +192,13 @@ impl<'a> Training<'a> {
         (result, interruption)
     }
 
-    async fn stop_if_hung(&self) -> Infallible {
+    async fn stop_if_hung(&self) -> ! {
         self.watchdog.watch(&self.folder).await;
         self.stop.send_replace(Some(DEFAULT_GRACE.into()));
         std::future::pending().await
     }
 
-    async fn kill_if_lost(&self) -> Infallible {
+    async fn kill_if_lost(&self) -> ! {
         self.attempt.moments.lost().await;
         self.stop.send_replace(Some(Duration::ZERO.into()));
         std::future::pending().await
@@ -281,7 +280,7 @@ impl<'a> Training<'a> {
         let mut grace = tokio::select! {
             grace = stop.requested() => grace,
             () = self.attempt.moments.notice() => DEFAULT_GRACE,
-            never = self.stop_before_end_of_job() => match never {},
+            never = self.stop_before_end_of_job() => never,
         };
         self.is_stopped.store(true, Ordering::Relaxed);
         let mut deadline = Instant::now();
@@ -311,7 +310,7 @@ impl<'a> Training<'a> {
 
     /// Stops the step at its first checkpoint after Slurm's warning. Without one, it may use all of its time.
     /// A step that resumes by itself stops when it does not seem to save, so that there is time to store its files.
-    async fn stop_before_end_of_job(&self) -> Infallible {
+    async fn stop_before_end_of_job(&self) -> ! {
         self.attempt.context.ends_soon.cancelled().await;
         if self.attempt.resumes_from_files() {
             // A script that saves often has no long pause.
@@ -522,7 +521,7 @@ impl<'a> Training<'a> {
         metrics.upload(self.attempt.coordinators).await
     }
 
-    async fn follow_metrics(&self) -> Infallible {
+    async fn follow_metrics(&self) -> ! {
         let (since, mut pause, mut is_used) = (Instant::now(), READ_EVERY, false);
         let mut next_upload = since;
         loop {

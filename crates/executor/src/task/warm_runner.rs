@@ -62,7 +62,7 @@ pub(super) async fn run(
         };
         let ended = tokio::select! {
             ended = supervisor.watch(&mut server.process, answer) => ended,
-            never = server.output.follow(write) => match never {},
+            never = server.output.follow(write) => never,
         };
         match ended {
             Ok(Answer::Outdated) if warm.attempts > 0 => {}

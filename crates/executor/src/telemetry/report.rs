@@ -2,7 +2,6 @@
 //! step runs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -48,7 +47,7 @@ impl Report {
     }
 
     /// Uploads changed files until it is dropped.
-    pub async fn follow(&mut self, changes: &Changes) -> Infallible {
+    pub async fn follow(&mut self, changes: &Changes) -> ! {
         sleep(READ_EVERY).await;
         loop {
             let change = changes.next(&self.folder, WRITTEN, 5 * READ_EVERY);

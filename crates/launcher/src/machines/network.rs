@@ -56,7 +56,7 @@ impl Network {
         let next = |it: u8| it.checked_add(1).filter(|it| *it < HOST);
         let last = self
             .addresses
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next);
         let last = last.ok().context("a network has only 253 addresses")?;
         Ok(self.address(last + 1))
     }

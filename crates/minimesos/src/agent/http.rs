@@ -254,7 +254,7 @@ struct Events {
 }
 
 impl Stream for Events {
-    type Item = Result<Bytes, std::convert::Infallible>;
+    type Item = Result<Bytes, !>;
 
     fn poll_next(
         mut self: std::pin::Pin<&mut Self>,

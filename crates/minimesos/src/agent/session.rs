@@ -98,7 +98,7 @@ pub(crate) async fn run(http: Client, finder: MasterFinder, events: mpsc::Sender
         let mut registered = false;
         let error = match connect(&http, &finder, &events, &mut registered).await {
             Err(error) => error,
-            Ok(never) => match never {},
+            Ok(never) => never,
         };
         match error {
             SessionError::Ending => return,
@@ -125,7 +125,7 @@ async fn connect(
     finder: &MasterFinder,
     events: &mpsc::Sender<FromMaster>,
     registered: &mut bool,
-) -> Result<std::convert::Infallible, SessionError> {
+) -> Result<!, SessionError> {
     let masters = finder.candidates().await.map_err(SessionError::NoMaster)?;
     let mut detection = finder.detection();
     let leader = detection

@@ -78,7 +78,7 @@ async fn contend_in(
     tracing::info!(node = own, "joined the election");
     loop {
         let error = match watch_leader(&mut session, url, &own, shared, leadership).await {
-            Ok(never) => match never {},
+            Ok(never) => never,
             Err(error) => error,
         };
         // The master's node exists as long as the session.
@@ -102,7 +102,7 @@ async fn watch_leader(
     own: &str,
     shared: &SharedDriver,
     leadership: &watch::Sender<Leadership>,
-) -> Result<std::convert::Infallible, ZkError> {
+) -> Result<!, ZkError> {
     loop {
         let leader = leader(session, url).await?;
         let leads = leader.as_ref().is_some_and(|leader| leader.node == own);

@@ -1,7 +1,6 @@
 //! The HTTP routes: the scheduler API, the operator API, and the link to agents. Errors have the
 //! status and wording of Mesos.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::TcpListener;
 use std::pin::Pin;
@@ -274,7 +273,7 @@ struct Records {
 }
 
 impl Stream for Records {
-    type Item = Result<Bytes, Infallible>;
+    type Item = Result<Bytes, !>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.receiver

@@ -1,12 +1,10 @@
 //! TLS for the server.
 
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 /// Certificate files in PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +33,7 @@ impl ServerTls {
         let certificates = certificates(&self.certificate).map_err(at(&self.certificate))?;
         let key = PrivateKeyDer::from_pem_file(&self.key)
             .map_err(|error| at(&self.key)(error.to_string()))?;
-        let provider = Arc::new(default_provider());
+        let provider = meson_certs::crypto();
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| at(&self.certificate)(error.to_string()))?;

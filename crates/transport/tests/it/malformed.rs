@@ -61,7 +61,7 @@ fn head(kind: u8) -> Vec<u8> {
 impl BadPeer {
     /// Connects, and sends nothing.
     async fn connect(identity: &Identity, to: &Node) -> Self {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = meson_certs::crypto();
         let clock: Arc<dyn TimeProvider> = WallClock::showing(Duration::ZERO);
         let mut tls = rustls::ClientConfig::builder_with_details(provider, clock)
             .with_protocol_versions(&[&rustls::version::TLS13])

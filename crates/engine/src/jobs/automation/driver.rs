@@ -4,7 +4,6 @@
 //! that it has in memory, and begins again like a new leader.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -102,7 +101,7 @@ impl<'l> Driver<'l> {
         }
     }
 
-    async fn lead(mut self, inbox: &mut Receiver<Request>) -> Result<Infallible, EngineError> {
+    async fn lead(mut self, inbox: &mut Receiver<Request>) -> Result<!, EngineError> {
         let reader = self.leader.read().await?;
         for (kind, table) in Kind::TABLES {
             for name in reader.entry_names(table).await? {

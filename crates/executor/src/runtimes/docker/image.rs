@@ -5,7 +5,7 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::ImageInspect;
-use bollard::query_parameters::CreateImageOptions;
+use bollard::query_parameters::{CreateImageOptions, InspectImageOptions};
 use futures::StreamExt;
 use tokio::time::timeout;
 
@@ -28,7 +28,10 @@ pub(super) async fn get_or_pull(
     image: &str,
     log: &Log,
 ) -> Result<ImageInspect, TaskFailure> {
-    match docker.inspect_image(image).await {
+    match docker
+        .inspect_image(image, None::<InspectImageOptions>)
+        .await
+    {
         Ok(found) => return Ok(found),
         Err(Error::DockerResponseServerError {
             status_code: 404, ..
@@ -62,7 +65,7 @@ pub(super) async fn get_or_pull(
         })?;
     }
     docker
-        .inspect_image(image)
+        .inspect_image(image, None::<InspectImageOptions>)
         .await
         .map_err(|error| not_pulled(image, &error))
 }

@@ -167,7 +167,7 @@ impl Supervised for Running {
             sleep(grace).await;
         };
         let stopped = tokio::select! {
-            stopped = timeout(grace + Duration::from_secs(10), stopping) => matches!(stopped, Ok(Ok(()))),
+            stopped = timeout(grace + Duration::from_secs(10), stopping) => matches!(stopped, Ok(Ok(_))),
             () = shorter_grace => false,
         };
         if !stopped {

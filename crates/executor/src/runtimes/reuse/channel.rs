@@ -1,6 +1,5 @@
 //! A Python process that answers requests. `sdk/python/src/meson/_runtime/channel.py` is the other side.
 
-use std::convert::Infallible;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -136,7 +135,7 @@ pub struct Output([pipe::Receiver; 2]);
 
 impl Output {
     /// Reads the pipes until it is dropped.
-    pub async fn follow(&self, mut sink: impl FnMut(usize, &[u8])) -> Infallible {
+    pub async fn follow(&self, mut sink: impl FnMut(usize, &[u8])) -> ! {
         let mut is_open = [true; 2];
         let mut buffer = Vec::new();
         loop {
@@ -145,7 +144,7 @@ impl Output {
                 // A busy pipe must not keep the executor from its other work.
                 _ = async { tokio::task::consume_budget().await; self.0[0].readable().await }, if is_open[0] => 0,
                 _ = self.0[1].readable(), if is_open[1] => 1,
-                else => return std::future::pending().await,
+                else => std::future::pending().await,
             };
             buffer.resize(64 << 10, 0);
             for index in [index, 1 - index] {

@@ -87,7 +87,7 @@ impl Template {
         };
         let answer = tokio::select! {
             answer = self.server.channel.ask(request, &[]) => answer,
-            never = self.server.output.follow(&mut keep) => match never {},
+            never = self.server.output.follow(&mut keep) => never,
         };
         self.server.output.drain(keep);
         match self.printed.iter().any(|it| it.len() > MAX_PRINTED_BYTES) {

@@ -248,7 +248,7 @@ impl idle::Process for Home {
             drop(server.channel);
             tokio::select! {
                 _ = tokio::time::timeout(EXIT_WITHIN, server.process.exited()) => {}
-                never = server.output.follow(|_, _| {}) => match never {},
+                never = server.output.follow(|_, _| {}) => never,
             }
             drop(server.process);
             drop(self);

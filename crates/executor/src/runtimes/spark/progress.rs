@@ -1,7 +1,6 @@
 //! The progress of an application, from the REST API of its driver:
 //! <https://spark.apache.org/docs/latest/monitoring.html#rest-api>.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use reqwest::Client;
@@ -53,7 +52,7 @@ pub async fn follow(
     port: u16,
     task: &str,
     report: impl Fn(Progress),
-) -> Infallible {
+) -> ! {
     let driver = loop {
         match locate(client, asked, port, task).await {
             Some(driver) => break driver,
