@@ -10,8 +10,6 @@
 //!
 //! To run only some pages, name them: `PAGES=tutorial.md,guides/limits.md`.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 

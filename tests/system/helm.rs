@@ -1,7 +1,5 @@
 //! The Helm chart, rendered by Helm. The long tests in `tests/clusters` install it.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::path::Path;
 use std::process::Command;
 

@@ -1,7 +1,5 @@
 //! People use the web interface in a real browser. The stories are in `web/stories`.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::process::Command;
 
 use meson_tests::pool::Pool;

@@ -1,7 +1,5 @@
 //! Notifications reach a real HTTP server, which verifies them with the library of Standard Webhooks.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::process::Command;
 
 use meson_launcher::Process;

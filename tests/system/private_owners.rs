@@ -2,8 +2,6 @@
 //!
 //! The requests come from the OpenAPI document, which the coordinator generates from its route table.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::process::Command;
 
 use meson_launcher::Process;

@@ -1,7 +1,5 @@
 //! People and jobs sign on at a real provider of OpenID Connect.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 

@@ -1,7 +1,5 @@
 //! A receiver for OTLP gets the trace of a run, also after a failure of the coordinator.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

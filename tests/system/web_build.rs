@@ -1,7 +1,5 @@
 //! Runs the build script of `mesond` as cargo does in a fresh clone, which has no `web/dist`.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

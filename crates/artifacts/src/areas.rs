@@ -87,7 +87,7 @@ impl BlobStore {
         digest: &Digest,
         allows: impl Fn(&str) -> bool,
     ) -> Result<Option<Located>, Error> {
-        let common = Some(self.in_area("")).filter(|_| !self.area.is_empty());
+        let common = (!self.area.is_empty()).then_some(self.in_area(""));
         for store in std::iter::once(self.clone()).chain(common) {
             if let Some(found) = store.here(*digest).await? {
                 return Ok(Some(found));
@@ -146,7 +146,6 @@ impl BlobSource for BlobStore {
 
 impl Located {
     /// Returns a part of the content. The final receiver verifies it.
-    #[must_use]
     pub fn stream(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, Error>> {
         let Some(list) = &self.list else {
             return self.store.stream(&self.digest, range);
@@ -158,7 +157,6 @@ impl Located {
     }
 
     /// Does the same, and verifies each piece: a browser cannot do that.
-    #[must_use]
     pub fn verified(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, Error>> {
         let Some(list) = &self.list else {
             return self.stream(range);

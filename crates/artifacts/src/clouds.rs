@@ -156,10 +156,7 @@ fn s3(settings: Settings<'_>) -> Opened {
         headers,
         binds_content: true,
     };
-    Ok((
-        store,
-        Some(signing).filter(|_| kind.as_deref() != Some("sse-c")),
-    ))
+    Ok((store, (kind.as_deref() != Some("sse-c")).then_some(signing)))
 }
 
 fn google(settings: Settings<'_>) -> Opened {

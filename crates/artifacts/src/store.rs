@@ -199,7 +199,6 @@ impl BlobStore {
 
     /// Returns a part of a blob without pieces; see [`Self::locate`] for others. `range` may end after the last byte.
     /// The final receiver verifies the content.
-    #[must_use]
     pub fn stream(
         &self,
         digest: &Digest,
@@ -270,7 +269,6 @@ impl BlobStore {
     }
 
     /// Lists the blobs, pieces and lists of all areas in no order. The 64 digits of each start with `prefix`.
-    #[must_use]
     pub fn list(&self, prefix: &str) -> BoxStream<'static, Result<BlobInfo, Error>> {
         self.list_in(BLOBS, prefix)
             .chain(self.list_in(LISTS, prefix))

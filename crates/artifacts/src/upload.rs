@@ -85,7 +85,6 @@ impl PendingUpload {
     }
 
     /// Reads the content again. The receiver verifies it.
-    #[must_use]
     pub fn stream(&self) -> BoxStream<'static, Result<Bytes, Error>> {
         let (sender, blocks) = mpsc::channel(2);
         let Self { path, links, blob } = self.clone();

@@ -16,7 +16,7 @@ pub(crate) fn step_name(reference: &Reference) -> Option<&str> {
         "steps" => reference.path.first().map(String::as_str),
         "params" | "run" => None,
         "round" if reference.path.is_empty() => None,
-        root => Some(root).filter(|_| !reference.is_type()),
+        root => (!reference.is_type()).then_some(root),
     }
 }
 

@@ -207,7 +207,6 @@ pub enum Place {
 }
 
 /// Runs the command in a runtime of its own.
-#[must_use]
 pub fn run(options: &Options, place: Place, json: bool) -> ExitCode {
     if options.list {
         let names = Scenario::ALL.map(Scenario::name);

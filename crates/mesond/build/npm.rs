@@ -17,7 +17,16 @@ pub(crate) fn build(web: &Path, copy: &Path) -> io::Result<PathBuf> {
     }
     copy_sources(web, copy)?;
     // With NODE_ENV=production, npm would leave out the build tools.
-    run(copy, &["ci", "--include=dev", "--engine-strict", "--no-audit", "--no-fund"])?;
+    run(
+        copy,
+        &[
+            "ci",
+            "--include=dev",
+            "--engine-strict",
+            "--no-audit",
+            "--no-fund",
+        ],
+    )?;
     run(copy, &["run", "build"])?;
     // The packages have more than 200 MB.
     fs::remove_dir_all(copy.join("node_modules"))?;

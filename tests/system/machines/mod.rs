@@ -1,8 +1,6 @@
 //! Separate machines. `separation` checks them with the shell, `cluster` installs Meson on them, and `spark` adds a Spark cluster.
 //! `install` and `truth` use the commands of the manual on a `fleet` with systemd.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod cluster;
 mod fleet;
 mod install;

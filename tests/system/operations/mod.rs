@@ -6,8 +6,6 @@
 //! * `independence`: a region that is cut off, and one that is destroyed.
 //! * `verification`: damaged data. * `local_reads`: what a region sees.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod chaos;
 mod copies;
 mod disasters;

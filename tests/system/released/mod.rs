@@ -8,8 +8,6 @@
 //!
 //! These modules import only [`records`].
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod clients;
 mod files;
 mod flags;

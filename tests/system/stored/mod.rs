@@ -1,8 +1,6 @@
 //! The present release continues with the data of each earlier one. `crates/engine/tests/recorded/README.md` describes
 //! the data.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 mod artifacts;
 mod chains;
 mod checks;

@@ -38,7 +38,7 @@ impl Puppets {
         let (state, mut listener) = (Rc::<RefCell<State>>::default(), JoinSet::new());
         let shared = Rc::clone(&state);
         listener.spawn_local(async move {
-            for handle in 0.. {
+            for handle in 0..usize::MAX {
                 accept(&socket, handle, &shared).await;
             }
         });

@@ -79,7 +79,6 @@ impl Stores {
 }
 
 /// Returns the verified content of chunks.
-#[must_use]
 pub fn read_chunks(
     area: BlobStore,
     chunks: Vec<Piece>,

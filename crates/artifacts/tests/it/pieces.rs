@@ -271,7 +271,7 @@ proptest! {
             let at = if sample == 2 { [0, 512, 669][at.index(24) / 8] + at.index(24) % 8 } else { at.index(bytes.len()) };
             bytes[at] = byte;
         }
-        for header in bytes.chunks_exact_mut(512).take(2).filter(|_| sample == 2) {
+        for header in bytes.as_chunks_mut::<512>().0.iter_mut().take(2).filter(|_| sample == 2) {
             let mut changed = tar::Header::from_byte_slice(header).clone();
             changed.set_cksum();
             header.copy_from_slice(changed.as_bytes());

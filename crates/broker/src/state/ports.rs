@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn first_port_is_random_and_taken_ports_are_skipped() {
-        let ranges = [31_000..=32_000];
+        let ranges = [RangeInclusive::new(31_000, 32_000)];
         let first = |seed| {
             let mut random = StdRng::seed_from_u64(seed);
             choose(&ranges, &BTreeSet::new(), 1, &mut None, &mut random)[0]

@@ -163,7 +163,7 @@ mod tests {
         let mut may = true;
         let looks = std::iter::repeat_with(|| {
             let late = late.iter().copied().map(NodeId::new).collect();
-            let results = Some(Results { answered, late }).filter(|_| may);
+            let results = may.then_some(Results { answered, late });
             let next = pacer.look(&results.unwrap_or_default(), &silent, NO_LEADER);
             std::mem::replace(&mut may, next)
         });

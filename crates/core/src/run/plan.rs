@@ -411,7 +411,7 @@ pub(super) fn depth(plan: &Plan, node: NodeId, reference: &Reference) -> usize {
             if let Some(level) = variable {
                 return level + 1;
             }
-            Some(root).filter(|_| !is_round(reference))
+            (!is_round(reference)).then_some(root)
         }
     };
     // The only other variables are those of a `repeat`.

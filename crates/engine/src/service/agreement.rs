@@ -28,7 +28,7 @@ impl Engine {
     /// Returns the number and the URL of a node that has a store which this one lacks.
     #[must_use]
     pub fn stand_in(&self) -> Option<(NodeId, String)> {
-        let own = Some(self.node_id()).filter(|_| self.node.lacks_store())?;
+        let own = self.node.lacks_store().then_some(self.node_id())?;
         let other = self.node.stand_in_for(own, &other_nodes(&self.node))?;
         let url = self
             .node

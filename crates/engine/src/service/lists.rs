@@ -294,8 +294,8 @@ impl ShardCall for ListRuns {
                         let matches = filter.matches(&info, now, &mut spent);
                         matches.map_err(cannot_evaluate)?.then(|| info.summary())
                     }
-                    Err(error) => Some(unreadable_run(&reader, &run, at, error)?)
-                        .filter(|_| filter.matches_unreadable() && self.hidden.is_empty()),
+                    Err(error) => (filter.matches_unreadable() && self.hidden.is_empty())
+                        .then_some(unreadable_run(&reader, &run, at, error)?),
                 };
                 page.items.extend(item.map(|item| (at, item)));
                 page.searched_to = Some((at, run));

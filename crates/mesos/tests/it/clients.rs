@@ -74,7 +74,7 @@ async fn counting_server(answers: Vec<Answer>) -> (SocketAddr, Requests, Arc<Mut
     let connections = Arc::new(Mutex::new(Vec::new()));
     let (seen, on) = (requests.clone(), connections.clone());
     tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..usize::MAX {
             let (socket, _) = listener.accept().await.unwrap();
             tokio::spawn(serve(
                 socket,

@@ -109,7 +109,7 @@ fn gang_knows_the_first_port_of_each_task() {
     let mut world = World::new();
     world.enqueue_server(1, 2, 3);
     for agent in ["a", "b"] {
-        let ports = vec![31_000..=31_005];
+        let ports = vec![std::ops::RangeInclusive::new(31_000, 31_005)];
         let capacity = world.capacity(agent, 2);
         let event = Event::Capacity(Capacity { ports, ..capacity });
         let mut out = Vec::new();

@@ -104,7 +104,7 @@ pub fn find_iterations(
     }
     let has_more = stopped || usize::try_from(count).is_ok_and(|count| count > page.items.len());
     page.next = last.filter(|_| has_more).map(|path| path.to_string());
-    page.count = Some(count).filter(|_| search.count && !stopped);
+    page.count = (search.count && !stopped).then_some(count);
     Ok(page)
 }
 

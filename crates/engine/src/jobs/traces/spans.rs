@@ -503,7 +503,7 @@ mod tests {
     fn run_ended(state: RunState, at: u64) -> RunEvent {
         RunEvent::RunEnded {
             state,
-            error: Some("step train failed".to_owned()).filter(|_| state == RunState::Failed),
+            error: (state == RunState::Failed).then_some("step train failed".to_owned()),
             at: Timestamp(at),
         }
     }
