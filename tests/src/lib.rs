@@ -64,12 +64,10 @@ pub fn binaries() -> PathBuf {
     if let Some(folder) = std::env::var_os("MESON_BIN") {
         return folder.into();
     }
-    let mut path = std::env::current_exe().unwrap_or_default();
-    path.pop();
-    if path.ends_with("deps") {
-        path.pop();
-    }
-    path
+    // Cargo puts a test somewhere below that folder.
+    let own = std::env::current_exe().unwrap_or_default();
+    let folder = own.ancestors().find(|it| it.join("mesond").is_file());
+    folder.map_or_else(|| own.with_file_name(""), Path::to_owned)
 }
 
 pub fn programs() -> Programs {
