@@ -50,7 +50,7 @@ export function Leaderboard({
         <button
           type="button"
           className="cover link num"
-          aria-label={`Trial ${number}${isBest ? ", the best" : ""}`}
+          aria-label={`Trial ${number}${isBest ? ", best" : ""}`}
           data-active={iteration === active || undefined}
           onPointerEnter={() => onActive?.(iteration)}
           onPointerLeave={() => onActive?.(undefined)}
