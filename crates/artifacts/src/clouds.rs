@@ -175,6 +175,8 @@ fn google(settings: Settings<'_>) -> Opened {
     };
     let can_sign = !is_set(GoogleConfigKey::BearerToken) && !is_set(GoogleConfigKey::SkipSignature);
     let builder = builder
+        // Each request deletes one object, and not every service at a `base_url` knows batches.
+        .with_disable_bulk_delete(true)
         .with_bucket_name(settings.bucket)
         .with_retry(settings.retry);
     let store = builder.with_http_connector(settings.connector).build();
