@@ -34,6 +34,7 @@ static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| {
             iterate,
         ),
         env.add_overload(instrument::WEIGH, "weigh", vec![DYN_TYPE, DYN_TYPE], weigh),
+        env.add_overload(instrument::ORDER, "order", vec![DYN_TYPE, DYN_TYPE], order),
         env.add_overload(
             instrument::MATCH,
             "match",
@@ -162,8 +163,11 @@ fn reason(error: &ExecutionError) -> String {
         ExecutionError::UnsupportedBinaryOperator(operator, a, b) => {
             format!("cannot {operator} {} and {}", a.type_of(), b.type_of())
         }
-        ExecutionError::ValuesNotComparable(a, b) => {
-            format!("cannot compare {} to {}", a.type_of(), b.type_of())
+        ExecutionError::NoSuchOverload(call) if instrument::orders(call.function()) => {
+            format!("cannot compare {}", call.argument_types().join(" to "))
+        }
+        ExecutionError::FunctionError { function, message } if function == instrument::ORDER => {
+            message.clone()
         }
         other => other.to_string(),
     }
@@ -265,6 +269,17 @@ fn weigh<'b, 'v>(args: Args<'b, 'v>) -> Answer<'b, 'v> {
     let [fuel, value] = take(args)?;
     charge(&fuel, weight(value.as_ref()))?;
     Ok(value)
+}
+
+fn order<'b, 'v>(args: Args<'b, 'v>) -> Answer<'b, 'v> {
+    let value = weigh(args)?;
+    match value.downcast_ref::<CelDouble>() {
+        Some(number) if number.inner().is_nan() => Err(ExecutionError::function_error(
+            instrument::ORDER,
+            "cannot compare NaN; test for it first, with `x != x`",
+        )),
+        _ => Ok(value),
+    }
 }
 
 fn charge_match<'b, 'v>(args: Args<'b, 'v>) -> Answer<'b, 'v> {

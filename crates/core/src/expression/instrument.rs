@@ -5,6 +5,8 @@
 //!   a map into its sorted keys, because the order of a map is random.
 //! * [`WEIGH`] wraps operands of operations that read a whole value. It charges for the size of the
 //!   value.
+//! * [`ORDER`] does the same for `<`, `<=`, `>` and `>=`, and refuses NaN. CEL would answer `false`, so
+//!   a diverged loss would pass the check `!(loss > limit)`.
 //! * Arithmetic uses Meson's own operators, which convert `1 * 0.5` to `1.0 * 0.5`. CEL rejects
 //!   different number types, but JSON has only one, and R writes `1` for `1.0`.
 
@@ -21,6 +23,8 @@ pub(super) const FUEL: &str = "@fuel";
 pub(super) const ITERATE: &str = "@iterate";
 /// `(fuel, value) -> value`
 pub(super) const WEIGH: &str = "@weigh";
+/// `(fuel, value) -> value`
+pub(super) const ORDER: &str = "@order";
 /// `(fuel, text, pattern) -> text`
 pub(super) const MATCH: &str = "@match";
 /// Each is `(fuel, a, b) -> result`.
@@ -142,6 +146,9 @@ fn call(mut call: CallExpr) -> Result<Expr, ExpressionError> {
         | operators::NEGATE
         | operators::ADD
         | operators::MODULO => {}
+        name if orders(name) => {
+            call.args = call.args.into_iter().map(|it| wrap(ORDER, it)).collect();
+        }
         "matches" => {
             let (text, pattern) = match (&mut call.target, &mut call.args[..]) {
                 (Some(text), [pattern]) => (&mut **text, pattern),
@@ -161,12 +168,17 @@ fn call(mut call: CallExpr) -> Result<Expr, ExpressionError> {
                 .as_ref()
                 .is_some_and(|t| matches!(&t.expr, Expr::Ident(n) if n == "optional"));
             if !namespace {
-                call.target = call.target.map(|target| Box::new(weigh(*target)));
+                call.target = call.target.map(|target| Box::new(wrap(WEIGH, *target)));
             }
-            call.args = call.args.into_iter().map(weigh).collect();
+            call.args = call.args.into_iter().map(|it| wrap(WEIGH, it)).collect();
         }
     }
     Ok(Expr::Call(call))
+}
+
+pub(super) fn orders(operator: &str) -> bool {
+    use operators::{GREATER, GREATER_EQUALS, LESS, LESS_EQUALS};
+    [LESS, LESS_EQUALS, GREATER, GREATER_EQUALS].contains(&operator)
 }
 
 fn comprehension(mut c: ComprehensionExpr) -> Result<ComprehensionExpr, ExpressionError> {
@@ -216,12 +228,12 @@ fn nodes(expr: &IdedExpr) -> u32 {
     }
 }
 
-fn weigh(expr: IdedExpr) -> IdedExpr {
+fn wrap(function: &str, expr: IdedExpr) -> IdedExpr {
     if matches!(expr.expr, Expr::Literal(_)) {
         return expr;
     }
     node(Expr::Call(CallExpr {
-        func_name: WEIGH.to_owned(),
+        func_name: function.to_owned(),
         target: None,
         args: vec![ident(FUEL), expr],
     }))

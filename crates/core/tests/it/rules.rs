@@ -55,6 +55,19 @@ fn templates_match_the_examples() {
 }
 
 #[test]
+fn comparison_without_an_order_names_its_cause() {
+    let context = json!({ "params": rule("expressions")["params"].take() });
+    for (text, cause) in [
+        ("${{ 1 < '2' }}", "cannot compare int to string"),
+        ("${{ params.nan > 1 }}", "cannot compare NaN"),
+    ] {
+        let template: Template = read(&json!(text));
+        let error = template.compile().unwrap().text(&context).unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn parameters_match_the_examples() {
     for it in examples("parameters", "conversions") {
         let mut definition = step("a").define();
