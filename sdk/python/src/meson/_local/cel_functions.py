@@ -57,7 +57,6 @@ def binary(sign: str, a: Any, b: Any) -> Any:
     if sign in ("==", "!="):
         return _is_equal(a, b) == (sign == "==")
     if sign == "in":
-        a = typed(sign, a, str, int, float, bool) if isinstance(b, dict) else a
         return any(_is_equal(a, it) for it in typed(sign, b, list, dict))
     types = {type(a), type(b)}
     if types == {int, float}:
