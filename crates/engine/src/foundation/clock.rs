@@ -41,6 +41,15 @@ pub struct SteadyClock {
     state: Mutex<State>,
 }
 
+/// The time that a [`SteadyClock`] approaches.
+#[derive(Clone, Copy)]
+pub(super) enum Goal {
+    Machine,
+    Other(TokioClock),
+    /// It keeps its own time. A copy of that time would lack the fraction of a millisecond, and so make it drift.
+    Own,
+}
+
 struct State {
     /// The shown time in microseconds since 1970, when the machine's clock was last read.
     shown_us: u64,
@@ -48,8 +57,7 @@ struct State {
     read_at: tokio::time::Instant,
     /// The latest time that was returned.
     latest: Timestamp,
-    /// Takes the place of the machine's clock.
-    substitute: Option<TokioClock>,
+    goal: Goal,
     /// The clocks differ, and a warning was logged.
     differs: bool,
 }
@@ -78,9 +86,8 @@ impl SteadyClock {
         *self.state() = State::at(now);
     }
 
-    /// Follows another clock from now on, or with `None` the machine's clock again.
-    pub(super) fn follow(&self, substitute: Option<TokioClock>) {
-        self.state().substitute = substitute;
+    pub(super) fn follow(&self, goal: Goal) {
+        self.state().goal = goal;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -95,7 +102,7 @@ impl State {
             shown_us: now.0.saturating_mul(1_000),
             read_at: tokio::time::Instant::now(),
             latest: now,
-            substitute: None,
+            goal: Goal::Machine,
             differs: false,
         }
     }
@@ -108,8 +115,11 @@ impl Clock for SteadyClock {
         let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let mut now_us = state.shown_us.saturating_add(elapsed_us);
         if elapsed >= READ_INTERVAL {
-            let goal = state.substitute.map_or_else(&self.machine, |it| it.now());
-            let goal_us = goal.0.saturating_mul(1_000);
+            let goal_us = match state.goal {
+                Goal::Machine => self.machine_time().0.saturating_mul(1_000),
+                Goal::Other(clock) => clock.now().0.saturating_mul(1_000),
+                Goal::Own => now_us,
+            };
             let difference_us = goal_us.abs_diff(now_us);
             let differs = u128::from(difference_us) > MAX_DIFFERENCE.as_micros();
             if differs && !state.differs {
@@ -122,7 +132,7 @@ impl Clock for SteadyClock {
             now_us = towards(now_us, goal_us, elapsed_us / 10);
             state.differs = differs;
             state.shown_us = now_us;
-            state.read_at += elapsed;
+            state.read_at += std::time::Duration::from_micros(elapsed_us);
         }
         state.latest = state.latest.max(Timestamp(now_us / 1_000));
         state.latest

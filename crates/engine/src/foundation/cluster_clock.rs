@@ -21,7 +21,7 @@ use meson_core::units::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::clock::{SteadyClock, TokioClock};
+use super::clock::{Goal, SteadyClock, TokioClock};
 
 /// Two clocks agree if they differ by less. The delay of an answer is part of the difference.
 const TOLERANCE_MS: u64 = 5_000;
@@ -115,7 +115,7 @@ impl ClusterClock {
         let mut state = self.state();
         state.heard.retain(|it, _| members.contains_key(it));
         if state.heard.is_empty() {
-            return self.steady.follow(None);
+            return self.steady.follow(Goal::Machine);
         }
         let waited = state.first_heard.get_or_insert_with(Instant::now).elapsed();
         let own = self.machine_time();
@@ -144,9 +144,12 @@ impl ClusterClock {
             );
             self.steady.set(time);
         }
-        let goal = nearest_median(&machines, self.now());
-        let substitute = (!is_near(goal, own)).then(|| TokioClock::starting_at(goal));
-        self.steady.follow(substitute);
+        let now = self.now();
+        self.steady.follow(match nearest_median(&machines, now) {
+            time if is_near(time, own) => Goal::Machine,
+            time if time == now => Goal::Own,
+            time => Goal::Other(TokioClock::starting_at(time)),
+        });
         self.agreed
             .send_if_modified(|it| !std::mem::replace(it, true));
     }
@@ -295,6 +298,17 @@ mod tests {
         assert_eq!(room.errors(), [None; 3]);
         room.talk(&[0, 1], 7).await;
         assert_eq!(room.errors(), [Some(0), Some(0), None]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_between_two_clocks_does_not_drift() {
+        let room = Room::new([-3 * HOUR, 0, 0]);
+        for _ in 0..36_000 {
+            room.talk(&[0, 1], 1).await;
+            tokio::time::advance(Duration::from_nanos(700_900)).await;
+        }
+        let (shown, truth) = (room.nodes[0].0.now(), room.truth.now());
+        assert!(shown.0.abs_diff(truth.0) <= 2, "{shown:?} at {truth:?}");
     }
 
     #[tokio::test(start_paused = true)]
