@@ -287,6 +287,8 @@ impl Rest {
         let may = pacer.look(&self.peers.ballots.take(), silent, election);
         let last = self.raft.data_metrics().borrow_watched().last_log;
         let may = may && !self.resting.load(SeqCst) && last >= self.erased && self.is_listed();
+        // openraft lets a node campaign until it knows that its demotion is committed. It would then lead as a learner for ever.
+        let may = may && self.votes();
         let switches = self.raft.runtime_config();
         // Each call wakes the replica.
         if switches.is_elect_enabled() != may {
