@@ -4,7 +4,7 @@
 //! Resources that differ only in their amount are added up. Scalars have exactly three decimals.
 //! Ranges and sets are treated as sets.
 
-use crate::types::{AllocationInfo, Range, Ranges, Reservation, Resource, Scalar, Set, ValueType};
+use crate::types::{Range, Ranges, Reservation, Resource, Scalar, Set, ValueType};
 use std::collections::BTreeSet;
 
 /// Converts a scalar to thousandths, which Mesos uses for comparison and addition.
@@ -165,16 +165,12 @@ fn is_amount(resource: &Resource) -> bool {
     resource.shared.is_none() && resource.disk.is_none()
 }
 
-fn allocation(resource: &Resource) -> Option<&AllocationInfo> {
-    resource.allocation_info.as_ref()
-}
-
 /// Whether two resources differ only in their amount. The formats with and without
 /// RESERVATION_REFINEMENT are equal if both are unreserved or name the same static reservation.
 fn same_kind(a: &Resource, b: &Resource) -> bool {
     a.name == b.name
         && a.kind == b.kind
-        && allocation(a) == allocation(b)
+        && a.allocation_info == b.allocation_info
         && reserved_role(a) == reserved_role(b)
         && a.reservation == b.reservation
         && (a.reservations.len() <= 1 && b.reservations.len() <= 1
@@ -222,25 +218,10 @@ fn is_empty(resource: &Resource) -> bool {
     }
 }
 
+/// Rounds a scalar, merges ranges and sorts a set, as each addition does.
 fn normal(resource: &Resource) -> Resource {
     let mut resource = resource.clone();
-    match resource.kind {
-        ValueType::Scalar => {
-            resource.scalar = Some(Scalar {
-                value: from_fixed(fixed(&resource)),
-            })
-        }
-        ValueType::Ranges => {
-            resource.ranges = Some(Ranges {
-                range: coalesce(ranges_of(&resource).to_vec()),
-            });
-        }
-        ValueType::Set => {
-            let item = items_of(&resource).into_iter().map(str::to_owned).collect();
-            resource.set = Some(Set { item });
-        }
-        _ => {}
-    }
+    add_amount(&mut resource, &Resource::default());
     resource
 }
 

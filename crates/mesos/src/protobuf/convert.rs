@@ -151,14 +151,8 @@ pub(super) mod required {
 
 /// A field that has its default value if it is missing.
 pub(super) mod defaulted {
+    pub(in crate::protobuf) use super::required::write;
     use super::*;
-
-    pub(in crate::protobuf) fn write<T, P>(
-        with: &impl Convert<T, P>,
-        field: T,
-    ) -> Result<Option<P>, Problem> {
-        with.write(field)
-    }
 
     pub(in crate::protobuf) fn read<T: Default, P>(
         with: &impl Convert<T, P>,

@@ -1,6 +1,5 @@
 //! Follows the leading master with ZooKeeper.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use meson_backoff::Backoff;
@@ -29,20 +28,16 @@ pub enum Detection {
     Leader(Box<Leader>),
 }
 
-/// Follows the leading master until the last clone is dropped.
-#[derive(Clone, Debug)]
+/// Follows the leading master until it is dropped.
+#[derive(Debug)]
 pub struct Detector {
     detection: watch::Receiver<Detection>,
-    _task: Arc<Task>,
+    task: tokio::task::JoinHandle<()>,
 }
 
-/// Ends the background task with the last clone of its detector.
-#[derive(Debug)]
-struct Task(tokio::task::JoinHandle<()>);
-
-impl Drop for Task {
+impl Drop for Detector {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
     }
 }
 
@@ -52,10 +47,7 @@ impl Detector {
     pub fn start(url: ZkUrl, seed: u64) -> Self {
         let (sender, detection) = watch::channel(Detection::default());
         let task = tokio::spawn(follow(url, seed, sender));
-        Self {
-            detection,
-            _task: Arc::new(Task(task)),
-        }
+        Self { detection, task }
     }
 
     /// Returns the current state, with updates.
@@ -70,10 +62,7 @@ async fn follow(url: ZkUrl, seed: u64, detection: watch::Sender<Detection>) {
     let mut last = String::new();
     loop {
         let mut connected = false;
-        let error = match Session::open(&url, SESSION, first).await {
-            Ok(session) => follow_in(session, &url, &detection, &mut connected).await,
-            Err(error) => error,
-        };
+        let Err(error) = follow_in(&url, first, &detection, &mut connected).await;
         first = first.wrapping_add(1);
         if connected {
             backoff.reset();
@@ -99,17 +88,16 @@ async fn follow(url: ZkUrl, seed: u64, detection: watch::Sender<Detection>) {
 }
 
 async fn follow_in(
-    mut session: Session,
     url: &ZkUrl,
+    first: u64,
     detection: &watch::Sender<Detection>,
     connected: &mut bool,
-) -> ZkError {
+) -> Result<!, ZkError> {
+    let mut session = Session::open(url, SESSION, first).await?;
     loop {
-        let found = match leader(&mut session, url).await {
-            Ok(found) => found.map_or(Detection::NoLeader, |leader| {
-                Detection::Leader(Box::new(leader))
-            }),
-            Err(error) => return error,
+        let found = match leader(&mut session, url).await? {
+            Some(leader) => Detection::Leader(Box::new(leader)),
+            None => Detection::NoLeader,
         };
         *connected = true;
         detection.send_if_modified(|detection| {
@@ -120,8 +108,6 @@ async fn follow_in(
             }
             changed
         });
-        if let Err(error) = session.changed().await {
-            return error;
-        }
+        session.changed().await?;
     }
 }

@@ -63,20 +63,19 @@ pub struct AgentArgs {
     )]
     pub isolation: String,
     /// Seconds until a started executor must subscribe
-    #[arg(long, value_name = "SECONDS", default_value_t = 60.0, value_parser = seconds)]
-    pub executor_registration_timeout: f64,
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
+    pub executor_registration_timeout: Duration,
     /// Seconds until an executor must subscribe again after a restart of the agent
-    #[arg(long, value_name = "SECONDS", default_value_t = 2.0, value_parser = seconds)]
-    pub executor_reregistration_timeout: f64,
+    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
+    pub executor_reregistration_timeout: Duration,
     /// Seconds until an executor must end after SHUTDOWN, unless it sets its own limit
-    #[arg(long, value_name = "SECONDS", default_value_t = 5.0, value_parser = seconds)]
-    pub executor_shutdown_grace_period: f64,
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
+    pub executor_shutdown_grace_period: Duration,
 }
 
-fn seconds(text: &str) -> Result<f64, String> {
+fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
-    Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())?;
-    Ok(seconds)
+    Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }
 
 /// Invalid arguments.
@@ -131,12 +130,9 @@ impl AgentArgs {
                 unknown => return Err(ArgsError::Isolation(unknown.to_owned())),
             }
         }
-        options.timeouts.executor_registration =
-            Duration::from_secs_f64(self.executor_registration_timeout);
-        options.timeouts.executor_reregistration =
-            Duration::from_secs_f64(self.executor_reregistration_timeout);
-        options.timeouts.executor_shutdown_grace =
-            Duration::from_secs_f64(self.executor_shutdown_grace_period);
+        options.timeouts.executor_registration = self.executor_registration_timeout;
+        options.timeouts.executor_reregistration = self.executor_reregistration_timeout;
+        options.timeouts.executor_shutdown_grace = self.executor_shutdown_grace_period;
         Ok(options)
     }
 }

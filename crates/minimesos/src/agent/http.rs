@@ -11,6 +11,7 @@ use actix_web::http::header::{ACCEPT, CONTENT_TYPE};
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
 use futures::Stream;
+use meson_mesos::encoding::Encoding;
 use meson_mesos::executor::{Call, Envelope};
 use meson_mesos::types::{ExecutorId, FrameworkId, StatusSource, TaskState, TaskStatus};
 use tokio::sync::{mpsc, oneshot};
@@ -108,21 +109,13 @@ fn read(request: &HttpRequest, body: &[u8]) -> Result<(FrameworkId, ExecutorId, 
         }
     }
     let (framework_id, executor_id, call) = parse(body).map_err(bad)?;
-    if matches!(call, Call::Subscribe(_)) {
-        let accepted = request.headers().get(ACCEPT).is_none_or(|accept| {
-            accept.to_str().is_ok_and(|accept| {
-                accept.split(',').any(|kind| {
-                    let kind = kind.split(';').next().unwrap_or_default().trim();
-                    matches!(kind, "application/json" | "application/*" | "*/*")
-                })
-            })
-        });
-        if !accepted {
-            return Err(text(
-                StatusCode::NOT_ACCEPTABLE,
-                "Expecting 'Accept' to allow 'application/json'",
-            ));
-        }
+    let accept = request.headers().get(ACCEPT);
+    let encoding = Encoding::of_accept(accept.map(|value| value.to_str().unwrap_or_default()));
+    if matches!(call, Call::Subscribe(_)) && encoding != Some(Encoding::Json) {
+        return Err(text(
+            StatusCode::NOT_ACCEPTABLE,
+            "Expecting 'Accept' to allow 'application/json'",
+        ));
     }
     Ok((framework_id, executor_id, call))
 }

@@ -207,7 +207,6 @@ async fn start(mut options: AgentOptions) -> Result<Running, AgentError> {
         master: master_rx,
         control: control_rx,
         work_dir: options.work_dir.clone(),
-        gc_delay: options.gc_delay,
         unregisters_last: options.unregisters_last,
         connections: Connections::default(),
     };

@@ -2,16 +2,12 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use meson_mesos::client::Tls;
 use meson_mesos::types::{Attribute, DomainInfo, Resource};
 
 use super::state::Timeouts;
 use crate::Callers;
-
-/// One week, the default of Mesos (`--gc_delay`).
-const GC_DELAY: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Settings of an agent. Start with [`AgentOptions::new`].
 #[derive(Debug, Clone)]
@@ -47,8 +43,6 @@ pub struct AgentOptions {
     /// A leaving agent unregisters after the end of its executors, so its tasks count as running until then. Mesos
     /// unregisters first.
     pub unregisters_last: bool,
-    /// How long the sandbox of an ended executor is kept.
-    pub gc_delay: Duration,
     pub timeouts: Timeouts,
 }
 
@@ -69,7 +63,6 @@ impl AgentOptions {
             limit_memory: false,
             callers: Callers::All,
             unregisters_last: false,
-            gc_delay: GC_DELAY,
             timeouts: Timeouts::default(),
         }
     }

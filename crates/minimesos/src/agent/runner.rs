@@ -33,14 +33,6 @@ pub(crate) enum Control {
     Leave,
 }
 
-/// Whether the loop continues.
-#[derive(Debug)]
-enum Flow {
-    Continue,
-    /// All executors have ended, and the agent's data can be deleted.
-    Left,
-}
-
 pub(crate) struct Runner {
     pub(crate) state: AgentState,
     pub(crate) clock: Clock,
@@ -51,7 +43,6 @@ pub(crate) struct Runner {
     pub(crate) master: mpsc::Receiver<FromMaster>,
     pub(crate) control: mpsc::Receiver<Control>,
     pub(crate) work_dir: PathBuf,
-    pub(crate) gc_delay: Duration,
     pub(crate) unregisters_last: bool,
     pub(crate) connections: Connections,
 }
@@ -63,6 +54,8 @@ pub(crate) struct Connections {
     to_master: Option<mpsc::Sender<FromAgent>>,
     /// Whether the agent has recovered.
     ready: bool,
+    /// All executors have ended, and the agent's data can be deleted.
+    left: bool,
     /// The session that waits until the agent has recovered.
     hello: Option<oneshot::Sender<Hello>>,
     /// Calls of executors without a response.
@@ -78,13 +71,13 @@ pub(crate) struct Connections {
 impl Runner {
     /// Executes the outputs of the recovery, then runs until the agent ends.
     pub(crate) async fn run(mut self, first: Vec<Output>) -> Result<(), AgentError> {
-        let mut flow = self.execute(first)?;
+        self.execute(first)?;
         let mut sweeps = tokio::time::interval(sandboxes::INTERVAL);
         loop {
             while let Some(stream) = self.connections.broken.pop() {
                 self.handle(Input::StreamEnded(stream))?;
             }
-            if matches!(flow, Flow::Left) {
+            if self.connections.left {
                 return self.finish_leaving().await;
             }
             let due = self.state.next_deadline();
@@ -108,14 +101,13 @@ impl Runner {
                     None
                 }
             };
-            flow = match input {
-                Some(input) => self.handle(input)?,
-                None => Flow::Continue,
-            };
+            if let Some(input) = input {
+                self.handle(input)?;
+            }
         }
     }
 
-    fn handle(&mut self, input: Input) -> Result<Flow, AgentError> {
+    fn handle(&mut self, input: Input) -> Result<(), AgentError> {
         if let Input::Ended { container_id, .. } | Input::StartFailed { container_id, .. } = &input
         {
             self.containers.forget(container_id);
@@ -183,8 +175,7 @@ impl Runner {
         }
     }
 
-    fn execute(&mut self, outputs: Vec<Output>) -> Result<Flow, AgentError> {
-        let mut flow = Flow::Continue;
+    fn execute(&mut self, outputs: Vec<Output>) -> Result<(), AgentError> {
         for output in outputs {
             if let Some(call) = call(&output) {
                 if !(self.unregisters_last && self.state.is_leaving()) {
@@ -201,7 +192,7 @@ impl Runner {
                     if self.unregisters_last {
                         self.send_to_master(FromAgent::Unregister);
                     }
-                    flow = Flow::Left;
+                    self.connections.left = true;
                 }
                 Output::Start { framework, run } => {
                     let agent_id = self.state.info().id.as_ref();
@@ -223,7 +214,7 @@ impl Runner {
                 record => self.record(record)?,
             }
         }
-        Ok(flow)
+        Ok(())
     }
 
     /// Saves or deletes records. The agent ends if this fails, because it could not keep its state
@@ -307,7 +298,7 @@ impl Runner {
             .flat_map(|inventory| inventory.executors)
             .map(|run| run.directory)
             .collect();
-        let before = UNIX_EPOCH + self.clock.now().0.saturating_sub(self.gc_delay);
+        let before = UNIX_EPOCH + self.clock.now().0.saturating_sub(sandboxes::GC_DELAY);
         let work_dir = self.work_dir.clone();
         tokio::task::spawn_blocking(move || {
             let removed = sandboxes::sweep(&work_dir, &live, before);
@@ -370,54 +361,14 @@ pub fn call(output: &Output) -> Option<FromAgent> {
 
 /// Converts a message of the master into an input of the state machine.
 pub fn input(message: ToAgent) -> Option<Input> {
-    Some(match message {
-        ToAgent::RunTask { framework, task } => Input::RunTask {
-            framework: framework.into(),
-            task,
-        },
-        ToAgent::KillTask {
-            framework_id,
-            task_id,
-            kill_policy,
-        } => Input::KillTask {
-            framework_id,
-            task_id,
-            kill_policy,
-        },
-        ToAgent::AcknowledgeUpdate {
-            framework_id,
-            task_id,
-            uuid,
-        } => Input::Acknowledge {
-            framework_id,
-            task_id,
-            uuid,
-        },
-        ToAgent::FrameworkMessage {
-            framework_id,
-            executor_id,
-            data,
-        } => Input::MessageToExecutor {
-            framework_id,
-            executor_id,
-            data,
-        },
-        ToAgent::ShutdownExecutor {
-            framework_id,
-            executor_id,
-        } => Input::ShutdownExecutor {
-            framework_id,
-            executor_id,
-        },
-        ToAgent::ShutdownFramework { framework_id } => Input::ShutdownFramework(framework_id),
-        ToAgent::Drain { max_grace_period } => Input::Drain(max_grace_period),
-        ToAgent::UpdateFramework { framework } => Input::UpdateFramework(framework.into()),
+    match message {
         // The session handles these.
         ToAgent::Registered { .. }
         | ToAgent::Reregistered { .. }
         | ToAgent::Refused { .. }
-        | ToAgent::Ping { .. } => return None,
-    })
+        | ToAgent::Ping { .. } => None,
+        message => Some(Input::Master(Box::new(message))),
+    }
 }
 
 /// Describes the agent and its tasks for the master.

@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime};
 
 /// The time between two runs.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(3600);
+/// How long the sandbox of an ended executor is kept: one week, as in Mesos (`--gc_delay`).
+pub(crate) const GC_DELAY: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Returns the subfolders of a folder. Does not follow links.
 fn folders(folder: &Path) -> Vec<PathBuf> {

@@ -12,6 +12,7 @@ use meson_mesos::types::AgentId;
 use meson_mesos::zookeeper::Detection;
 use reqwest::{StatusCode, Url, header};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
@@ -96,10 +97,7 @@ pub(crate) async fn run(http: Client, finder: MasterFinder, events: mpsc::Sender
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let mut registered = false;
-        let error = match connect(&http, &finder, &events, &mut registered).await {
-            Err(error) => error,
-            Ok(never) => never,
-        };
+        let Err(error) = connect(&http, &finder, &events, &mut registered).await;
         match error {
             SessionError::Ending => return,
             SessionError::Rejected(message) => {
@@ -152,7 +150,7 @@ async fn connect(
     let mut body = answer.bytes_stream();
     let mut decoder = Decoder::default();
     let mut silence_limit = CALL_TIMEOUT;
-    let mut calls: Option<(mpsc::WeakSender<FromAgent>, oneshot::Receiver<SessionError>)> = None;
+    let mut calls: Option<(mpsc::WeakSender<FromAgent>, JoinHandle<SessionError>)> = None;
     loop {
         let message = loop {
             if let Some(record) = decoder.next_record()? {
@@ -191,15 +189,13 @@ async fn connect(
                 info!(agent = %agent_id, master = master_url, "registered with the master");
                 silence_limit = Duration::from_millis(master_timeout_ms);
                 let (sender, receiver) = mpsc::channel(MAX_CALLS);
-                let (fail, failed) = oneshot::channel();
                 let url = at(&base, CALL_PATH).to_string();
-                tokio::spawn(make_calls(
+                let failed = tokio::spawn(make_calls(
                     http.clone(),
                     url,
                     agent_id.clone(),
                     stream_id.clone(),
                     receiver,
-                    fail,
                 ));
                 // The runner drops the sender to close the connection.
                 calls = Some((sender.downgrade(), failed));
@@ -274,11 +270,10 @@ async fn make_calls(
     agent_id: AgentId,
     stream_id: String,
     mut calls: mpsc::Receiver<FromAgent>,
-    failed: oneshot::Sender<SessionError>,
-) {
+) -> SessionError {
     while let Some(call) = calls.recv().await {
         if calls.sender_strong_count() == 0 {
-            return;
+            break;
         }
         let call = AgentCall {
             agent_id: agent_id.clone(),
@@ -291,7 +286,8 @@ async fn make_calls(
             .json(&call)
             .send()
             .await;
-        let error = match answer {
+        // The session reconnects, and all important calls are repeated.
+        return match answer {
             Ok(answer) if answer.status().is_success() => continue,
             Ok(answer) => {
                 let status = answer.status();
@@ -300,10 +296,8 @@ async fn make_calls(
             }
             Err(error) => SessionError::Http(error),
         };
-        // The session reconnects, and all important calls are repeated.
-        let _ = failed.send(error);
-        return;
     }
+    SessionError::QueueFull
 }
 
 #[cfg(test)]

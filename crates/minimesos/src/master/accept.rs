@@ -16,21 +16,12 @@ use crate::link::ToAgent;
 impl Master {
     pub(super) fn decline(&mut self, framework_id: &FrameworkId, decline: &Decline, now: Moment) {
         for offer_id in &decline.offer_ids {
-            if !self.holds_offer(framework_id, offer_id) {
-                continue;
-            }
-            if let Some(OutstandingOffer {
-                offer,
-                resources,
-                role,
-                ..
-            }) = self.remove_offer(offer_id)
-            {
+            if let Some(taken) = self.take_offer(framework_id, offer_id) {
                 self.add_filter(
                     framework_id,
-                    &offer.agent_id,
-                    &role,
-                    resources,
+                    &taken.offer.agent_id,
+                    &taken.role,
+                    taken.resources,
                     decline.filters.as_ref(),
                     now,
                 );
@@ -46,26 +37,17 @@ impl Master {
         out: &mut Vec<Output>,
     ) {
         let checked = self.check_offers(framework_id, &accept.offer_ids);
-        let mut taken = Vec::new();
+        let mut offered: Vec<Resource> = Vec::new();
         for offer_id in &accept.offer_ids {
-            if self.holds_offer(framework_id, offer_id) {
-                taken.extend(self.remove_offer(offer_id));
+            if let Some(taken) = self.take_offer(framework_id, offer_id) {
+                resources::add(&mut offered, &taken.resources);
             }
         }
-        let (agent_id, role) = match (checked, taken.first()) {
-            (Ok(()), Some(first)) => (first.offer.agent_id.clone(), first.role.clone()),
-            (checked, _) => {
-                // Valid offers in an invalid list are free again, without a filter.
-                let why = checked
-                    .err()
-                    .unwrap_or_else(|| "No offers specified".to_owned());
-                return self.drop_tasks(framework_id, &accept.operations, &why, now, out);
-            }
+        let (agent_id, role) = match checked {
+            Ok(agent_and_role) => agent_and_role,
+            // Valid offers in an invalid list are free again, without a filter.
+            Err(why) => return self.drop_tasks(framework_id, &accept.operations, &why, now, out),
         };
-        let mut offered: Vec<Resource> = Vec::new();
-        taken
-            .iter()
-            .for_each(|outstanding| resources::add(&mut offered, &outstanding.resources));
 
         // Other operations are not supported. Their resources are free again.
         let launches = accept
@@ -86,19 +68,25 @@ impl Master {
         );
     }
 
-    fn holds_offer(&self, framework_id: &FrameworkId, offer_id: &OfferId) -> bool {
-        self.offers
-            .get(offer_id)
-            .is_some_and(|offer| &offer.offer.framework_id == framework_id)
+    /// Removes an offer if it belongs to the framework.
+    fn take_offer(
+        &mut self,
+        framework_id: &FrameworkId,
+        offer_id: &OfferId,
+    ) -> Option<OutstandingOffer> {
+        if self.offers.get(offer_id)?.offer.framework_id != *framework_id {
+            return None;
+        }
+        self.remove_offer(offer_id)
     }
 
-    /// Checks whether offers can be used together. Errors have the wording of Mesos
-    /// (`src/master/validation.cpp`).
+    /// Checks whether offers can be used together, and returns their agent and role. Errors have
+    /// the wording of Mesos (`src/master/validation.cpp`).
     fn check_offers(
         &self,
         framework_id: &FrameworkId,
         offer_ids: &[OfferId],
-    ) -> Result<(), String> {
+    ) -> Result<(AgentId, String), String> {
         let mut first: Option<&OutstandingOffer> = None;
         for (index, offer_id) in offer_ids.iter().enumerate() {
             if offer_ids[..index].contains(offer_id) {
@@ -128,11 +116,8 @@ impl Master {
                 ));
             }
         }
-        if offer_ids.is_empty() {
-            Err("No offers specified".to_owned())
-        } else {
-            Ok(())
-        }
+        let first = first.ok_or("No offers specified")?;
+        Ok((first.offer.agent_id.clone(), first.role.clone()))
     }
 
     /// Reports tasks that were launched with invalid offers.

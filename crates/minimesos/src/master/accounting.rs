@@ -93,6 +93,16 @@ impl Master {
         Some(outstanding)
     }
 
+    /// Removes the offers that satisfy a condition, and returns them.
+    pub(super) fn remove_offers(
+        &mut self,
+        condition: impl Fn(&OutstandingOffer) -> bool,
+    ) -> Vec<OutstandingOffer> {
+        let offers = self.offers.iter().filter(|(_, offer)| condition(offer));
+        let ids: Vec<OfferId> = offers.map(|(id, _)| id.clone()).collect();
+        ids.iter().filter_map(|id| self.remove_offer(id)).collect()
+    }
+
     /// Adds a task. A finished task uses no resources.
     pub(super) fn add_task(&mut self, framework_id: &FrameworkId, task_id: TaskId, task: Task) {
         if !task.state.is_terminal() {
@@ -174,21 +184,35 @@ impl Master {
         self.use_resources(framework_id, agent_id, &list);
     }
 
-    /// Removes an executor. Its resources are free again.
-    pub(super) fn remove_executor(
+    /// Removes the executors on an agent that satisfy a condition. Their resources are free again.
+    pub(super) fn remove_executors(
         &mut self,
-        framework_id: &FrameworkId,
         agent_id: &AgentId,
-        executor_id: &ExecutorId,
+        condition: impl Fn(&(FrameworkId, ExecutorId)) -> bool,
     ) {
-        let key = (framework_id.clone(), executor_id.clone());
-        if let Some(executor) = self
-            .agents
-            .get_mut(agent_id)
-            .and_then(|agent| agent.executors.remove(&key))
-        {
-            self.free_resources(framework_id, agent_id, &executor.resources);
+        let Some(agent) = self.agents.get_mut(agent_id) else {
+            return;
+        };
+        let removed = agent.executors.extract_if(.., |key, _| condition(key));
+        let removed: Vec<_> = removed.collect();
+        for ((framework_id, _), executor) in removed {
+            self.free_resources(&framework_id, agent_id, &executor.resources);
         }
+    }
+
+    /// Removes the tasks on an agent that satisfy a condition. Returns those that had not ended.
+    pub(super) fn remove_tasks(
+        &mut self,
+        agent_id: &AgentId,
+        condition: impl Fn(&(FrameworkId, TaskId)) -> bool,
+    ) -> Vec<(FrameworkId, TaskId)> {
+        let mut tasks = self.tasks_on(agent_id);
+        tasks.retain(condition);
+        tasks.retain(|(framework_id, task_id)| {
+            let task = self.remove_task(framework_id, task_id);
+            task.is_some_and(|task| !task.state.is_terminal())
+        });
+        tasks
     }
 
     /// Returns the tasks on an agent.
@@ -202,17 +226,5 @@ impl Master {
                 .collect::<Vec<_>>()
         };
         self.frameworks.iter().flat_map(of).collect()
-    }
-
-    /// Returns the offers that satisfy a condition.
-    pub(super) fn offers_where(
-        &self,
-        condition: impl Fn(&OutstandingOffer) -> bool,
-    ) -> Vec<OfferId> {
-        self.offers
-            .iter()
-            .filter(|(_, offer)| condition(offer))
-            .map(|(id, _)| id.clone())
-            .collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meson_mesos::types::{AgentId, AgentInfo, FrameworkId, StatusReason, TaskId, TaskState};
+use meson_mesos::types::{AgentId, AgentInfo, StatusReason, TaskState};
 
 use super::formats;
 use super::input::{Output, StreamId};
@@ -125,10 +125,7 @@ impl Master {
         out: &mut Vec<Output>,
     ) {
         // The resources of the agent may have changed.
-        for offer_id in self.offers_where(|offer| &offer.offer.agent_id == agent_id) {
-            self.rescind(&offer_id, out);
-        }
-        self.rescind_inverse_offers(agent_id, out);
+        self.rescind_offers_of(agent_id, out);
         let next = now + self.config.agent_ping_timeout;
         let Some(agent) = self.agents.get_mut(agent_id) else {
             return;
@@ -164,10 +161,7 @@ impl Master {
         };
         agent.stream = None;
         let (agent_id, hostname) = (agent_id.clone(), agent.info.hostname.clone());
-        for offer_id in self.offers_where(|offer| offer.offer.agent_id == agent_id) {
-            self.rescind(&offer_id, out);
-        }
-        self.rescind_inverse_offers(&agent_id, out);
+        self.rescind_offers_of(&agent_id, out);
         // Without checkpointing, tasks end when the agent loses its connection.
         let fragile: BTreeSet<_> = self
             .frameworks
@@ -176,59 +170,19 @@ impl Master {
             .map(|(id, _)| id.clone())
             .collect();
         let message = format!("Agent {hostname} disconnected");
-        for (framework_id, task_id) in self.tasks_on(&agent_id) {
-            if fragile.contains(&framework_id) {
-                self.lose_task(
-                    &framework_id,
-                    &task_id,
-                    &agent_id,
-                    StatusReason::AgentDisconnected,
-                    &message,
-                    now,
-                    out,
-                );
-            }
-        }
-        let executors: Vec<_> = self
-            .agents
-            .get(&agent_id)
-            .map(|agent| agent.executors.keys().cloned().collect())
-            .unwrap_or_default();
-        for (framework_id, executor_id) in executors {
-            if fragile.contains(&framework_id) {
-                self.remove_executor(&framework_id, &agent_id, &executor_id);
-            }
-        }
-    }
-
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "all of them belong to one status update"
-    )]
-    fn lose_task(
-        &mut self,
-        framework_id: &FrameworkId,
-        task_id: &TaskId,
-        agent_id: &AgentId,
-        reason: StatusReason,
-        message: &str,
-        now: Moment,
-        out: &mut Vec<Output>,
-    ) {
-        let Some(task) = self.remove_task(framework_id, task_id) else {
-            return;
-        };
-        if !task.state.is_terminal() {
+        let lost = self.remove_tasks(&agent_id, |(owner, _)| fragile.contains(owner));
+        for (framework_id, task_id) in lost {
             let status = master_status(
-                task_id,
+                &task_id,
                 TaskState::Lost,
-                reason,
-                message,
-                Some(agent_id),
+                StatusReason::AgentDisconnected,
+                &message,
+                Some(&agent_id),
                 now,
             );
-            self.send_status(framework_id, status, out);
+            self.send_status(&framework_id, status, out);
         }
+        self.remove_executors(&agent_id, |(owner, _)| fragile.contains(owner));
     }
 
     pub(super) fn pong(&mut self, agent_id: &AgentId, sequence: u64) {

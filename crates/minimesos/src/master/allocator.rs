@@ -242,9 +242,7 @@ impl Master {
     }
 
     pub(super) fn expire_offers(&mut self, now: Moment, out: &mut Vec<Output>) {
-        for offer_id in self.offers_where(|offer| offer.expires.is_some_and(|at| at <= now)) {
-            self.rescind(&offer_id, out);
-        }
+        self.rescind(|offer| offer.expires.is_some_and(|at| at <= now), out);
     }
 }
 

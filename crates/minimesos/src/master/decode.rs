@@ -88,20 +88,28 @@ fn protobuf(body: &[u8]) -> Result<Envelope, ErrorText> {
     Ok(envelope)
 }
 
-fn json(body: &[u8]) -> Result<Envelope, ErrorText> {
-    let value: Json = serde_json::from_slice(body).map_err(|error| {
-        format!(
+/// Returns the error for JSON that is not a call.
+pub(super) fn convert(why: impl std::fmt::Display) -> ErrorText {
+    format!("Failed to convert JSON into Call protobuf: {why}")
+}
+
+/// Parses the body of a call as a JSON object.
+pub(super) fn object(body: &[u8]) -> Result<Json, ErrorText> {
+    match serde_json::from_slice(body) {
+        Ok(value @ Json::Object(_)) => Ok(value),
+        Ok(_) => Err(convert("Expecting a JSON object")),
+        Err(error) => Err(format!(
             "Failed to parse body into JSON: syntax error at line {} near: ",
             error.line().max(1)
-        )
-    })?;
-    let convert = |why: String| format!("Failed to convert JSON into Call protobuf: {why}");
-    let Json::Object(fields) = &value else {
-        return Err(convert("Expecting a JSON object".to_owned()));
-    };
+        )),
+    }
+}
+
+fn json(body: &[u8]) -> Result<Envelope, ErrorText> {
+    let value = object(body)?;
     if let Some(field) = OBJECTS
         .iter()
-        .find(|field| fields.get(**field).is_some_and(Json::is_string))
+        .find(|field| value.get(**field).is_some_and(Json::is_string))
     {
         return Err(convert(format!(
             "Not expecting a JSON string for field '{field}'"
@@ -114,12 +122,12 @@ fn json(body: &[u8]) -> Result<Envelope, ErrorText> {
             missing.join(", ")
         )));
     }
-    let kind = fields.get("type").and_then(Json::as_str);
+    let kind = value.get("type").and_then(Json::as_str);
     let is_known = kind.is_some_and(|kind| CALL_TYPES.contains(&kind));
     if !is_known {
         return Err(invalid("Expecting 'type' to be present"));
     }
-    if kind != Some("SUBSCRIBE") && fields.get("framework_id").is_none_or(Json::is_null) {
+    if kind != Some("SUBSCRIBE") && value.get("framework_id").is_none_or(Json::is_null) {
         return Err(invalid("Expecting 'framework_id' to be present"));
     }
     serde_json::from_value(value).map_err(|error| {

@@ -50,10 +50,7 @@ impl Master {
         // A deactivation does not stop a drain.
         deactivation.drain = drain.or(deactivation.drain);
         out.push(Output::SaveRegistry);
-        for offer_id in self.offers_where(|offer| offer.offer.agent_id == *agent_id) {
-            self.rescind(&offer_id, out);
-        }
-        self.rescind_inverse_offers(agent_id, out);
+        self.rescind_offers_of(agent_id, out);
         if let Some(drain) = drain {
             self.send_drain(agent_id, drain, out);
         }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use super::checks::{Leadership, RequestChecks};
 use super::input::{Input, Output, Reply, StreamId};
 use super::registry::RegistryFile;
-use super::state::{Config, Master};
+use super::state::Master;
 use crate::clock::Clock;
 use crate::link::ToAgent;
 
@@ -69,7 +69,6 @@ impl SharedDriver {
 #[derive(Debug)]
 pub(super) struct Driver {
     pub(super) master: Master,
-    config: Config,
     clock: Clock,
     streams: HashMap<StreamId, Stream>,
     /// `None` keeps the registry in memory.
@@ -101,15 +100,9 @@ impl StreamFormat {
 }
 
 impl Driver {
-    pub(super) fn new(
-        master: Master,
-        config: Config,
-        clock: Clock,
-        registry: Option<RegistryFile>,
-    ) -> Self {
+    pub(super) fn new(master: Master, clock: Clock, registry: Option<RegistryFile>) -> Self {
         Self {
             master,
-            config,
             clock,
             streams: HashMap::new(),
             registry,
@@ -137,7 +130,7 @@ impl Driver {
                 Default::default()
             }
         };
-        self.master = Master::new(self.config.clone(), known, self.clock.now());
+        self.master = Master::new(self.master.config.clone(), known, self.clock.now());
     }
 
     /// Closes all streams, so that schedulers and agents look for the new leader.

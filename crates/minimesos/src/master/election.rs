@@ -47,10 +47,7 @@ pub(super) async fn contend(
     leadership: watch::Sender<Leadership>,
 ) {
     loop {
-        let error = match Session::open(&url, session_timeout, u64::from(info.ip)).await {
-            Ok(session) => contend_in(session, &url, &info, &shared, &leadership).await,
-            Err(error) => error,
-        };
+        let Err(error) = contend_in(&url, session_timeout, &info, &shared, &leadership).await;
         if *leadership.borrow() == Leadership::Leading {
             tracing::error!(%error, "lost leadership; the master must end");
             shared.lock().stop_leading();
@@ -65,34 +62,27 @@ pub(super) async fn contend(
 
 /// Takes part in the election within one session. Returns why the session ended.
 async fn contend_in(
-    mut session: Session,
     url: &ZkUrl,
+    session_timeout: Duration,
     info: &MasterInfo,
     shared: &SharedDriver,
     leadership: &watch::Sender<Leadership>,
-) -> ZkError {
-    let own = match join(&mut session, url, info).await {
-        Ok(own) => own,
-        Err(error) => return error,
-    };
+) -> Result<!, ZkError> {
+    let mut session = Session::open(url, session_timeout, u64::from(info.ip)).await?;
+    let own = join(&mut session, url, info).await?;
     tracing::info!(node = own, "joined the election");
     loop {
-        let error = match watch_leader(&mut session, url, &own, shared, leadership).await {
-            Ok(never) => never,
-            Err(error) => error,
-        };
+        let Err(error) = watch_leader(&mut session, url, &own, shared, leadership).await;
         // The master's node exists as long as the session.
         let temporary = matches!(
             error,
             ZkError::Connection(_) | ZkError::TimedOut(_) | ZkError::Unreachable { .. }
         );
         if !temporary {
-            return error;
+            return Err(error);
         }
         tracing::warn!(%error, "lost the connection to ZooKeeper");
-        if let Err(error) = session.reopen().await {
-            return error;
-        }
+        session.reopen().await?;
     }
 }
 

@@ -1,12 +1,12 @@
 //! Subscriptions, failover, updates and removal of frameworks; SUPPRESS and REVIVE.
 
 use meson_mesos::scheduler::{Event, Rescind, Subscribe, Subscribed, UpdateFramework};
-use meson_mesos::types::{FrameworkId, FrameworkInfo, OfferId};
+use meson_mesos::types::{AgentId, FrameworkId, FrameworkInfo};
 
 use super::constraints::Constraints;
 use super::input::{Output, Reply, StreamId};
 use super::roles::validate_framework;
-use super::state::{Connection, Framework, MAX_REMOVED_FRAMEWORKS, Master};
+use super::state::{Connection, Framework, MAX_REMOVED_FRAMEWORKS, Master, OutstandingOffer};
 use crate::clock::Moment;
 use crate::link::ToAgent;
 
@@ -108,11 +108,7 @@ impl Master {
             return false;
         };
         Self::reject_stream(old, "Framework failed over", out);
-        // The offers of the old stream are removed without RESCIND events.
-        for offer_id in self.offers_where(|offer| &offer.offer.framework_id == framework_id) {
-            self.remove_offer(&offer_id);
-        }
-        self.forget_inverse_offers(framework_id);
+        self.forget_offers(framework_id);
         true
     }
 
@@ -159,10 +155,7 @@ impl Master {
             removed_at: now + timeout,
         };
         framework.filters.clear();
-        for offer_id in self.offers_where(|offer| offer.offer.framework_id == id) {
-            self.remove_offer(&offer_id);
-        }
-        self.forget_inverse_offers(&id);
+        self.forget_offers(&id);
         if timeout.is_zero() {
             self.remove_framework(&id, out);
         }
@@ -202,10 +195,7 @@ impl Master {
     /// Removes a framework permanently. Its tasks are killed, and its stream is closed without an
     /// event.
     pub(super) fn remove_framework(&mut self, framework_id: &FrameworkId, out: &mut Vec<Output>) {
-        for offer_id in self.offers_where(|offer| &offer.offer.framework_id == framework_id) {
-            self.remove_offer(&offer_id);
-        }
-        self.forget_inverse_offers(framework_id);
+        self.forget_offers(framework_id);
         let agents: Vec<_> = self.agents.keys().cloned().collect();
         for agent_id in &agents {
             self.send_to_agent(
@@ -215,15 +205,7 @@ impl Master {
                 },
                 out,
             );
-            let executors = self
-                .agents
-                .get(agent_id)
-                .map(|agent| agent.executors.keys().cloned().collect::<Vec<_>>());
-            for (owner, executor_id) in executors.unwrap_or_default() {
-                if &owner == framework_id {
-                    self.remove_executor(framework_id, agent_id, &executor_id);
-                }
-            }
+            self.remove_executors(agent_id, |(owner, _)| owner == framework_id);
         }
         let tasks = self
             .frameworks
@@ -294,13 +276,11 @@ impl Master {
             framework.info.effective_roles(),
             framework.suppressed.clone(),
         );
-        let stale = self.offers_where(|offer| {
+        let is_stale = |offer: &OutstandingOffer| {
             &offer.offer.framework_id == framework_id
                 && (!roles.contains(&offer.role) || suppressed.contains(&offer.role))
-        });
-        for offer_id in stale {
-            self.rescind(&offer_id, out);
-        }
+        };
+        self.rescind(is_stale, out);
         self.send_framework_to_agents(framework_id, out);
         Reply::Ok
     }
@@ -336,13 +316,27 @@ impl Master {
         self.allocate(None, now, out);
     }
 
-    /// Removes an offer and sends a RESCIND event.
-    pub(super) fn rescind(&mut self, offer_id: &OfferId, out: &mut Vec<Output>) {
-        if let Some(outstanding) = self.remove_offer(offer_id) {
-            let event = Event::Rescind(Rescind {
-                offer_id: offer_id.clone(),
-            });
-            self.send_event(&outstanding.offer.framework_id, event, out);
+    /// Removes the offers and inverse offers of a framework without RESCIND events.
+    fn forget_offers(&mut self, framework_id: &FrameworkId) {
+        self.remove_offers(|offer| offer.offer.framework_id == *framework_id);
+        self.forget_inverse_offers(framework_id);
+    }
+
+    /// Removes the offers that satisfy a condition, and sends RESCIND events.
+    pub(super) fn rescind(
+        &mut self,
+        condition: impl Fn(&OutstandingOffer) -> bool,
+        out: &mut Vec<Output>,
+    ) {
+        for OutstandingOffer { offer, .. } in self.remove_offers(condition) {
+            let event = Event::Rescind(Rescind { offer_id: offer.id });
+            self.send_event(&offer.framework_id, event, out);
         }
+    }
+
+    /// Rescinds the offers and inverse offers of an agent.
+    pub(super) fn rescind_offers_of(&mut self, agent_id: &AgentId, out: &mut Vec<Output>) {
+        self.rescind(|offer| offer.offer.agent_id == *agent_id, out);
+        self.rescind_inverse_offers(agent_id, out);
     }
 }

@@ -121,22 +121,13 @@ fn scheduler_call(
             bad_request("Subscribe calls should not include the 'Mesos-Stream-Id' header").into(),
         );
     }
-    let mut driver = shared.lock();
-    let (stream, receiver) = driver.open_stream(StreamFormat::Scheduler(encoding));
-    driver.handle(Input::Subscribe {
-        stream: stream.clone(),
+    let input = |stream| Input::Subscribe {
+        stream,
         framework_id,
         subscribe: Box::new(subscribe),
-    });
-    drop(driver);
+    };
     let format = StreamFormat::Scheduler(encoding);
-    Ok(stream_response(
-        shared,
-        MESOS_STREAM_ID,
-        stream,
-        receiver,
-        format,
-    ))
+    Ok(stream_response(shared, MESOS_STREAM_ID, format, input))
 }
 
 fn answer(reply: Option<Reply>) -> HttpResponse {
@@ -169,20 +160,9 @@ async fn agent_stream(
             ));
         }
     };
-    let mut driver = shared.lock();
-    let (stream, receiver) = driver.open_stream(StreamFormat::Agent);
-    driver.handle(Input::AgentHello {
-        stream: stream.clone(),
-        hello: Box::new(hello),
-    });
-    drop(driver);
-    stream_response(
-        &shared,
-        STREAM_HEADER,
-        stream,
-        receiver,
-        StreamFormat::Agent,
-    )
+    let hello = Box::new(hello);
+    let input = |stream| Input::AgentHello { stream, hello };
+    stream_response(&shared, STREAM_HEADER, StreamFormat::Agent, input)
 }
 
 async fn agent_call(
@@ -246,13 +226,17 @@ async fn state(request: HttpRequest, shared: web::Data<SharedDriver>) -> HttpRes
     HttpResponse::Ok().json(shared.lock().master.summary())
 }
 
+/// Opens a stream, and passes the input that uses it to the master.
 fn stream_response(
     shared: &SharedDriver,
     header: &'static str,
-    stream: StreamId,
-    receiver: mpsc::Receiver<Bytes>,
     format: StreamFormat,
+    input: impl FnOnce(StreamId) -> Input,
 ) -> HttpResponse {
+    let mut driver = shared.lock();
+    let (stream, receiver) = driver.open_stream(format);
+    driver.handle(input(stream.clone()));
+    drop(driver);
     HttpResponse::Ok()
         .content_type(format.media_type())
         .insert_header((header, stream.0.clone()))

@@ -5,6 +5,7 @@
 //! `unavailability`. Frameworks that use such a machine get inverse offers until they respond, and
 //! again when the filter of their response has expired.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meson_mesos::scheduler::{Event, InverseOfferAnswer, InverseOffers, RescindInverseOffer};
@@ -176,10 +177,7 @@ impl Master {
             self.maintenance
                 .filters
                 .retain(|(_, about), _| *about != agent_id);
-            for offer_id in self.offers_where(|offer| offer.offer.agent_id == agent_id) {
-                self.rescind(&offer_id, out);
-            }
-            self.rescind_inverse_offers(&agent_id, out);
+            self.rescind_offers_of(&agent_id, out);
             self.allocate(Some(&agent_id), now, out);
         }
         Reply::Ok
@@ -321,22 +319,16 @@ impl Master {
         now: Moment,
     ) {
         for id in &answer.inverse_offer_ids {
-            let is_own = self
-                .maintenance
-                .inverse_offers
-                .get(id)
-                .is_some_and(|offer| offer.framework_id == *framework_id);
-            if !is_own {
-                continue;
-            }
-            let Some(PendingInverseOffer { agent_id, .. }) =
-                self.maintenance.inverse_offers.remove(id)
-            else {
+            let Entry::Occupied(offer) = self.maintenance.inverse_offers.entry(id.clone()) else {
                 continue;
             };
+            if offer.get().framework_id != *framework_id {
+                continue;
+            }
+            let agent_id = offer.remove().agent_id;
             let span = filter_duration(answer.filters.as_ref(), self.config.allocation_interval);
             if let Some(span) = span {
-                let key = (framework_id.clone(), agent_id.clone());
+                let key = (framework_id.clone(), agent_id);
                 self.maintenance.filters.insert(key, now + span);
             }
         }
@@ -344,11 +336,9 @@ impl Master {
 
     /// Rescinds the inverse offers for an agent.
     pub(super) fn rescind_inverse_offers(&mut self, agent_id: &AgentId, out: &mut Vec<Output>) {
-        let (rescinded, kept) = std::mem::take(&mut self.maintenance.inverse_offers)
-            .into_iter()
-            .partition(|(_, offer)| offer.agent_id == *agent_id);
-        self.maintenance.inverse_offers = kept;
-        let rescinded: BTreeMap<OfferId, PendingInverseOffer> = rescinded;
+        let offers = &mut self.maintenance.inverse_offers;
+        let rescinded = offers.extract_if(.., |_, offer| offer.agent_id == *agent_id);
+        let rescinded: Vec<_> = rescinded.collect();
         for (inverse_offer_id, offer) in rescinded {
             let event = Event::RescindInverseOffer(RescindInverseOffer { inverse_offer_id });
             self.send_event(&offer.framework_id, event, out);

@@ -5,9 +5,8 @@
 
 use meson_mesos::types::{AgentId, DurationInfo, FrameworkId};
 use serde::Deserialize;
-use serde_json::Value as Json;
 
-use super::decode::ErrorText;
+use super::decode::{ErrorText, convert, object};
 use super::drain::Drain;
 use super::input::{Output, Reply};
 use super::maintenance::{MachineId, Schedule};
@@ -59,16 +58,7 @@ impl From<WireDuration> for DurationInfo {
 
 /// Decodes a call of `POST /api/v1`. Errors have the wording of a Mesos master.
 pub(super) fn decode(body: &[u8]) -> Result<OperatorCall, ErrorText> {
-    let call: Json = serde_json::from_slice(body).map_err(|error| {
-        format!(
-            "Failed to parse body into JSON: syntax error at line {} near: ",
-            error.line().max(1)
-        )
-    })?;
-    let convert = |why: String| format!("Failed to convert JSON into Call protobuf: {why}");
-    if !call.is_object() {
-        return Err(convert("Expecting a JSON object".to_owned()));
-    }
+    let call = object(body)?;
     let kind = call["type"].as_str().unwrap_or_default();
     let field = kind.to_ascii_lowercase();
     let body = &call[&field];
@@ -85,7 +75,7 @@ pub(super) fn decode(body: &[u8]) -> Result<OperatorCall, ErrorText> {
     };
     let machines = || {
         let list = present()?.get("machines").cloned().unwrap_or_default();
-        Vec::<MachineId>::deserialize(&list).map_err(|why| convert(why.to_string()))
+        Vec::<MachineId>::deserialize(&list).map_err(convert)
     };
     Ok(match kind {
         "MARK_AGENT_GONE" => OperatorCall::MarkGone(agent_id()?),
@@ -96,14 +86,12 @@ pub(super) fn decode(body: &[u8]) -> Result<OperatorCall, ErrorText> {
             let grace = &body["max_grace_period"];
             if grace.is_string() {
                 return Err(convert(
-                    "Not expecting a JSON string for field 'max_grace_period'".to_owned(),
+                    "Not expecting a JSON string for field 'max_grace_period'",
                 ));
             }
             let grace = Option::<WireDuration>::deserialize(grace);
             let drain = Drain {
-                max_grace_period: grace
-                    .map_err(|why| convert(why.to_string()))?
-                    .map(Into::into),
+                max_grace_period: grace.map_err(convert)?.map(Into::into),
                 mark_gone: body["mark_gone"].as_bool().unwrap_or(false),
             };
             OperatorCall::Drain(agent_id, drain)
@@ -111,7 +99,7 @@ pub(super) fn decode(body: &[u8]) -> Result<OperatorCall, ErrorText> {
         "UPDATE_MAINTENANCE_SCHEDULE" => {
             let schedule = present()?.get("schedule").cloned().unwrap_or_default();
             let schedule = Schedule::deserialize(&schedule);
-            OperatorCall::Schedule(schedule.map_err(|why| convert(why.to_string()))?)
+            OperatorCall::Schedule(schedule.map_err(convert)?)
         }
         "START_MAINTENANCE" => OperatorCall::MachinesDown(machines()?),
         "STOP_MAINTENANCE" => OperatorCall::MachinesUp(machines()?),

@@ -75,16 +75,10 @@ impl Master {
             .map(|agent| agent.info.hostname.clone())
             .unwrap_or_default();
         out.push(Output::SaveRegistry);
-        for (framework_id, task_id) in self.tasks_on(agent_id) {
-            let Some(task) = self.remove_task(&framework_id, &task_id) else {
-                continue;
-            };
+        for (framework_id, task_id) in self.remove_tasks(agent_id, |_| true) {
             let Some(framework) = self.frameworks.get_mut(&framework_id) else {
                 continue;
             };
-            if task.state.is_terminal() {
-                continue;
-            }
             let status = removal.status(framework, &task_id, agent_id, &hostname, now);
             if matches!(removal, AgentRemoval::Unreachable) {
                 if framework.unreachable_tasks.len() >= MAX_UNREACHABLE_TASKS {
@@ -96,18 +90,8 @@ impl Master {
             }
             self.send_status(&framework_id, status, out);
         }
-        for offer_id in self.offers_where(|offer| &offer.offer.agent_id == agent_id) {
-            self.rescind(&offer_id, out);
-        }
-        self.rescind_inverse_offers(agent_id, out);
-        let executors: Vec<_> = self
-            .agents
-            .get(agent_id)
-            .map(|agent| agent.executors.keys().cloned().collect())
-            .unwrap_or_default();
-        for (framework_id, executor_id) in executors {
-            self.remove_executor(&framework_id, agent_id, &executor_id);
-        }
+        self.rescind_offers_of(agent_id, out);
+        self.remove_executors(agent_id, |_| true);
         let Some(agent) = self.agents.remove(agent_id) else {
             return;
         };

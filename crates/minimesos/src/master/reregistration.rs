@@ -94,17 +94,11 @@ impl Master {
                 out,
             );
         }
-        let infos: Vec<_> = self
-            .frameworks
-            .values()
-            .map(|framework| framework.info.clone())
-            .collect();
-        for framework in infos.into_iter().filter(|info| {
-            info.id
-                .as_ref()
-                .is_some_and(|id| self.has_work(agent_id, id))
-        }) {
-            self.send_to_agent(agent_id, ToAgent::UpdateFramework { framework }, out);
+        for (framework_id, framework) in &self.frameworks {
+            if self.has_work(agent_id, framework_id) {
+                let framework = framework.info.clone();
+                self.send_to_agent(agent_id, ToAgent::UpdateFramework { framework }, out);
+            }
         }
     }
 
@@ -162,53 +156,26 @@ impl Master {
         now: Moment,
         out: &mut Vec<Output>,
     ) {
-        for (framework_id, task_id) in self.tasks_on(agent_id) {
-            if present.contains(&(framework_id.clone(), task_id.clone())) {
-                continue;
-            }
-            let Some(task) = self.remove_task(&framework_id, &task_id) else {
-                continue;
-            };
+        for (framework_id, task_id) in self.remove_tasks(agent_id, |key| !present.contains(key)) {
             let Some(framework) = self.frameworks.get(&framework_id) else {
                 continue;
             };
-            if !task.state.is_terminal() {
-                let state = framework.or_lost(TaskState::Dropped);
-                let message = "Reconciliation: task unknown to the agent";
-                let status = master_status(
-                    &task_id,
-                    state,
-                    StatusReason::Reconciliation,
-                    message,
-                    Some(agent_id),
-                    now,
-                );
-                self.send_status(&framework_id, status, out);
-            }
+            let state = framework.or_lost(TaskState::Dropped);
+            let message = "Reconciliation: task unknown to the agent";
+            let status = master_status(
+                &task_id,
+                state,
+                StatusReason::Reconciliation,
+                message,
+                Some(agent_id),
+                now,
+            );
+            self.send_status(&framework_id, status, out);
         }
-        let lost = |framework: &Framework| {
-            framework
-                .unreachable_tasks
-                .iter()
-                .any(|(_, on)| on == agent_id)
-        };
-        for framework in self
-            .frameworks
-            .values_mut()
-            .filter(|framework| lost(framework))
-        {
+        for framework in self.frameworks.values_mut() {
             framework.unreachable_tasks.retain(|_, on| on != agent_id);
         }
-        let believed: Vec<_> = self
-            .agents
-            .get(agent_id)
-            .map(|agent| agent.executors.keys().cloned().collect())
-            .unwrap_or_default();
-        for (framework_id, executor_id) in believed {
-            if !alive.contains(&(framework_id.clone(), executor_id.clone())) {
-                self.remove_executor(&framework_id, agent_id, &executor_id);
-            }
-        }
+        self.remove_executors(agent_id, |key| !alive.contains(key));
     }
 }
 

@@ -165,10 +165,10 @@ pub async fn start(options: MasterOptions) -> Result<MasterHandle, MasterError> 
         offer_timeout: options.offer_timeout,
         ..Config::new(master_info(&options, addr))
     };
-    let master = Master::new(config.clone(), known, clock.now());
+    let master = Master::new(config, known, clock.now());
     let info = master.info().clone();
     tracing::info!(%addr, id = %info.id, "master started");
-    let driver = Driver::new(master, config, clock, registry);
+    let driver = Driver::new(master, clock, registry);
     let (sender, leadership) = watch::channel(options.election.begin());
     let checks = RequestChecks {
         leadership: leadership.clone(),

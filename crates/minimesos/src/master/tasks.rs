@@ -273,7 +273,8 @@ impl Master {
         quiet: bool,
         out: &mut Vec<Output>,
     ) {
-        self.remove_executor(framework_id, agent_id, &executor_id);
+        let ended = (framework_id.clone(), executor_id.clone());
+        self.remove_executors(agent_id, |key| *key == ended);
         if quiet {
             return;
         }

@@ -11,7 +11,7 @@ use super::launches::deliver;
 use super::records::ProcessId;
 use super::{
     AgentState, Answer, EndCause, Executor, ExecutorExit, ExecutorPhase, LaunchFailure, Lifecycle,
-    Out, Output, RequestId, Timer,
+    Out, Output, RequestId,
 };
 use crate::clock::Moment;
 
@@ -25,6 +25,12 @@ impl AgentState {
             .get_mut(framework_id)?
             .executors
             .get_mut(executor_id)
+    }
+
+    /// Returns the executor that runs in a container.
+    pub(super) fn executor_in(&mut self, container_id: &ContainerId) -> Option<&mut Executor> {
+        let (framework_id, executor_id) = self.containers.get(container_id)?.clone();
+        self.executor_mut(&framework_id, &executor_id)
     }
 
     pub(super) fn message(
@@ -67,16 +73,13 @@ impl AgentState {
                     until,
                     stream: Some(stream),
                 };
-                let timer = Timer::Executor(framework_id.clone(), executor_id.clone());
+                let timer = executor.timer();
                 self.timers.insert((until, timer));
             }
             // A SHUTDOWN event cannot be sent without a stream.
             ExecutorPhase::Starting
             | ExecutorPhase::Registering { .. }
-            | ExecutorPhase::Away { .. } => {
-                executor.phase = ExecutorPhase::Destroying;
-                out.push(Output::Destroy(executor.run.container_id.clone()));
-            }
+            | ExecutorPhase::Away { .. } => executor.destroy(out),
             ExecutorPhase::ShuttingDown { .. } | ExecutorPhase::Destroying => {}
         }
         self.finish_recovery(out);
@@ -313,21 +316,18 @@ impl AgentState {
         let Some(container_id) = self.streams.remove(&stream) else {
             return;
         };
-        let Some((framework_id, executor_id)) = self.containers.get(&container_id).cloned() else {
-            return;
-        };
         // If the executor is alive, it subscribes again. If it has ended, its container reports
         // that.
         let waits = self.settings.timeouts.executor_registration;
-        let Some(executor) = self.executor_mut(&framework_id, &executor_id) else {
+        let Some(executor) = self.executor_in(&container_id) else {
             return;
         };
         match executor.phase {
             ExecutorPhase::Subscribed { stream: current } if current == stream => {
                 let until = now + waits;
                 executor.phase = ExecutorPhase::Away { until, waits };
-                self.timers
-                    .insert((until, Timer::Executor(framework_id, executor_id)));
+                let timer = executor.timer();
+                self.timers.insert((until, timer));
             }
             ExecutorPhase::ShuttingDown {
                 until,
@@ -350,10 +350,7 @@ impl AgentState {
         out: &mut Out,
     ) {
         let until = now + self.settings.timeouts.executor_registration;
-        let Some((framework_id, executor_id)) = self.containers.get(container_id).cloned() else {
-            return;
-        };
-        let Some(executor) = self.executor_mut(&framework_id, &executor_id) else {
+        let Some(executor) = self.executor_in(container_id) else {
             return;
         };
         executor.run.process = Some(process);
@@ -361,8 +358,8 @@ impl AgentState {
         // A fast executor may have subscribed already.
         if executor.phase == ExecutorPhase::Starting {
             executor.phase = ExecutorPhase::Registering { until };
-            self.timers
-                .insert((until, Timer::Executor(framework_id, executor_id)));
+            let timer = executor.timer();
+            self.timers.insert((until, timer));
         }
     }
 
@@ -378,9 +375,7 @@ impl AgentState {
             LaunchFailure::Container(_) => Some(1 << 8),
             LaunchFailure::Directory(_) => None,
         };
-        if let Some((framework_id, executor_id)) = self.containers.get(container_id).cloned()
-            && let Some(executor) = self.executor_mut(&framework_id, &executor_id)
-        {
+        if let Some(executor) = self.executor_in(container_id) {
             executor.end_cause = EndCause::LaunchFailed(failure);
         }
         self.ended(container_id, status, now, out);
@@ -426,7 +421,8 @@ impl AgentState {
             self.exits.push(exit);
         }
         for task_id in &executor.tasks {
-            self.executor_gone(&framework_id, task_id, &executor.end_cause, now, out);
+            let outcome = self.outcome(&framework_id, &executor.end_cause);
+            self.report(&framework_id, task_id, outcome, now, out);
         }
         out.push(Output::RemoveRun(
             framework_id.clone(),
@@ -457,11 +453,7 @@ impl AgentState {
             }
             _ => {}
         }
-        if let Some(stream) = executor.stream() {
-            out.push(Output::Close(stream));
-        }
-        executor.phase = ExecutorPhase::Destroying;
-        out.push(Output::Destroy(executor.run.container_id.clone()));
+        executor.destroy(out);
         self.finish_recovery(out);
     }
 }

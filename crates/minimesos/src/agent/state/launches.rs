@@ -96,11 +96,8 @@ impl AgentState {
         let info = match checked {
             Ok(info) => info,
             Err(message) => {
-                let outcome = TaskOutcome {
-                    state: TaskState::Error,
-                    reason: StatusReason::TaskInvalid,
-                    message,
-                };
+                let outcome =
+                    TaskOutcome::new(TaskState::Error, StatusReason::TaskInvalid, message);
                 return self.report(&framework_id, &task_id, outcome, now, out);
             }
         };
@@ -216,11 +213,11 @@ impl AgentState {
             return;
         };
         if executor.queued.contains(task_id) {
-            let outcome = TaskOutcome {
-                state: TaskState::Killed,
-                reason: StatusReason::TaskKilledDuringLaunch,
-                message: "Killed before delivery to the executor".to_owned(),
-            };
+            let outcome = TaskOutcome::new(
+                TaskState::Killed,
+                StatusReason::TaskKilledDuringLaunch,
+                "Killed before delivery to the executor",
+            );
             self.report(framework_id, task_id, outcome, now, out);
             self.abandon_start(framework_id, &executor_id, out);
             return;
@@ -286,8 +283,7 @@ impl AgentState {
             && executor.phase == ExecutorPhase::Starting
             && executor.tasks.is_empty()
         {
-            executor.phase = ExecutorPhase::Destroying;
-            out.push(Output::Destroy(executor.run.container_id.clone()));
+            executor.destroy(out);
         }
     }
 }

@@ -55,10 +55,7 @@ impl AgentState {
         used_mb: f64,
         out: &mut Out,
     ) {
-        let Some((framework_id, executor_id)) = self.containers.get(container_id).cloned() else {
-            return;
-        };
-        let Some(executor) = self.executor_mut(&framework_id, &executor_id) else {
+        let Some(executor) = self.executor_in(container_id) else {
             return;
         };
         // Ignore measurements from before the limit was raised, and containers that are already
@@ -70,11 +67,7 @@ impl AgentState {
             limit_mb: executor.limit_mb,
             used_mb,
         };
-        if let Some(stream) = executor.stream() {
-            out.push(Output::Close(stream));
-        }
-        executor.phase = ExecutorPhase::Destroying;
-        out.push(Output::Destroy(container_id.clone()));
+        executor.destroy(out);
         self.finish_recovery(out);
     }
 }

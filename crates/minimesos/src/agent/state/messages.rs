@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use meson_mesos::executor::{Call, Event};
 use meson_mesos::types::{
-    AgentId, ContainerId, Data, DurationInfo, ExecutorId, FrameworkId, FrameworkInfo, KillPolicy,
-    TaskId, TaskInfo, TaskState, TaskStatus,
+    AgentId, ContainerId, Data, ExecutorId, FrameworkId, TaskId, TaskState, TaskStatus,
 };
 
 use super::records::{FrameworkRecord, ProcessId, RunRecord, TaskRecord};
+use crate::link::ToAgent;
 
 /// Limits for executors. The defaults are those of Mesos.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,36 +63,8 @@ pub enum Input {
     Registered(AgentId),
     /// The connection to the master was lost.
     Disconnected,
-    RunTask {
-        framework: Box<FrameworkInfo>,
-        task: Box<TaskInfo>,
-    },
-    KillTask {
-        framework_id: FrameworkId,
-        task_id: TaskId,
-        kill_policy: Option<KillPolicy>,
-    },
-    ShutdownExecutor {
-        framework_id: FrameworkId,
-        executor_id: ExecutorId,
-    },
-    /// Shut down all executors of a framework and remove it.
-    ShutdownFramework(FrameworkId),
-    /// A framework has changed, or its scheduler has reconnected.
-    UpdateFramework(Box<FrameworkInfo>),
-    /// The scheduler has received a status update.
-    Acknowledge {
-        framework_id: FrameworkId,
-        task_id: TaskId,
-        uuid: Data,
-    },
-    MessageToExecutor {
-        framework_id: FrameworkId,
-        executor_id: ExecutorId,
-        data: Data,
-    },
-    /// Kill all tasks, within this grace period or their own shorter one.
-    Drain(Option<DurationInfo>),
+    /// A message of the master.
+    Master(Box<ToAgent>),
     /// Shut down all executors, then leave the cluster.
     Leave,
     /// A call from an executor.

@@ -47,6 +47,7 @@ pub use messages::{
 };
 
 use crate::clock::Moment;
+use crate::link::ToAgent;
 use records::{FrameworkRecord, RunRecord, TaskRecord};
 
 /// Why an executor has ended. Determines the status of its tasks.
@@ -130,6 +131,17 @@ impl Executor {
             | ExecutorPhase::ShuttingDown { until, .. } => Some(until),
             _ => None,
         }
+    }
+
+    fn timer(&self) -> Timer {
+        Timer::Executor(self.run.framework_id.clone(), self.run.executor_id.clone())
+    }
+
+    /// Closes the event stream, if there is one, and kills the container.
+    fn destroy(&mut self, out: &mut Out) {
+        out.extend(self.stream().map(Output::Close));
+        self.phase = ExecutorPhase::Destroying;
+        out.push(Output::Destroy(self.run.container_id.clone()));
     }
 }
 
@@ -239,16 +251,14 @@ impl AgentState {
                 state
                     .containers
                     .insert(container.clone(), (id.clone(), key.clone()));
+                let mut executor = Executor::new(run, away);
+                executor.was_used = true;
                 if alive {
                     alive_here.push(key.clone());
-                    state
-                        .timers
-                        .insert((now + waits, Timer::Executor(id.clone(), key.clone())));
+                    state.timers.insert((now + waits, executor.timer()));
                 } else {
                     dead.push(container);
                 }
-                let mut executor = Executor::new(run, away);
-                executor.was_used = true;
                 framework.executors.insert(key, executor);
             }
             let mut orphans = Vec::new();
@@ -275,7 +285,8 @@ impl AgentState {
                 state.limit_memory(&id, &executor_id, &mut out);
             }
             for task_id in orphans {
-                state.executor_gone(&id, &task_id, &EndCause::Plain, now, &mut out);
+                let outcome = state.outcome(&id, &EndCause::Plain);
+                state.report(&id, &task_id, outcome, now, &mut out);
             }
         }
         for container in dead {
@@ -300,29 +311,7 @@ impl AgentState {
                 self.send_all(now, &mut out);
             }
             Input::Disconnected => self.registered = false,
-            Input::RunTask { framework, task } => self.run_task(*framework, *task, now, &mut out),
-            Input::KillTask {
-                framework_id,
-                task_id,
-                kill_policy,
-            } => self.kill_task(&framework_id, &task_id, kill_policy, now, &mut out),
-            Input::ShutdownExecutor {
-                framework_id,
-                executor_id,
-            } => self.shutdown_executor(&framework_id, &executor_id, now, &mut out),
-            Input::ShutdownFramework(id) => self.shutdown_framework(&id, now, &mut out),
-            Input::UpdateFramework(info) => self.update_framework(*info, now, &mut out),
-            Input::Acknowledge {
-                framework_id,
-                task_id,
-                uuid,
-            } => self.acknowledge(&framework_id, &task_id, &uuid, now, &mut out),
-            Input::MessageToExecutor {
-                framework_id,
-                executor_id,
-                data,
-            } => self.message(&framework_id, &executor_id, data, &mut out),
-            Input::Drain(grace) => self.drain(grace, now, &mut out),
+            Input::Master(message) => self.master_message(*message, now, &mut out),
             Input::Leave => self.leave(now, &mut out),
             Input::Call {
                 request,
@@ -350,6 +339,41 @@ impl AgentState {
             Input::Tick => self.tick(now, &mut out),
         }
         out
+    }
+
+    fn master_message(&mut self, message: ToAgent, now: Moment, out: &mut Out) {
+        match message {
+            ToAgent::RunTask { framework, task } => self.run_task(framework, *task, now, out),
+            ToAgent::KillTask {
+                framework_id,
+                task_id,
+                kill_policy,
+            } => self.kill_task(&framework_id, &task_id, kill_policy, now, out),
+            ToAgent::ShutdownExecutor {
+                framework_id,
+                executor_id,
+            } => self.shutdown_executor(&framework_id, &executor_id, now, out),
+            ToAgent::ShutdownFramework { framework_id } => {
+                self.shutdown_framework(&framework_id, now, out)
+            }
+            ToAgent::UpdateFramework { framework } => self.update_framework(framework, now, out),
+            ToAgent::AcknowledgeUpdate {
+                framework_id,
+                task_id,
+                uuid,
+            } => self.acknowledge(&framework_id, &task_id, &uuid, now, out),
+            ToAgent::FrameworkMessage {
+                framework_id,
+                executor_id,
+                data,
+            } => self.message(&framework_id, &executor_id, data, out),
+            ToAgent::Drain { max_grace_period } => self.drain(max_grace_period, now, out),
+            // The session handles these.
+            ToAgent::Registered { .. }
+            | ToAgent::Reregistered { .. }
+            | ToAgent::Refused { .. }
+            | ToAgent::Ping { .. } => {}
+        }
     }
 
     /// Returns when the next [`Input::Tick`] is due.

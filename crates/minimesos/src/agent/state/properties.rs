@@ -12,7 +12,7 @@ use meson_mesos::types::{
 use proptest::prelude::*;
 
 use super::records::{ProcessId, RunRecord, TaskRecord};
-use super::tests::ids;
+use super::tests::{from_master, ids};
 use super::*;
 
 /// An event. Small numbers identify tasks and executors.
@@ -240,12 +240,12 @@ impl Simulation {
                     return;
                 }
                 self.open.insert(task_id.clone());
-                self.input(Input::RunTask {
-                    framework: Box::new(FrameworkInfo {
+                self.input(from_master(ToAgent::RunTask {
+                    framework: FrameworkInfo {
                         id: Some(framework_id()),
                         checkpoint: Some(true),
                         ..FrameworkInfo::default()
-                    }),
+                    },
                     task: Box::new(TaskInfo {
                         task_id,
                         resources: vec![Resource::scalar("mem", 64.0)],
@@ -256,13 +256,13 @@ impl Simulation {
                         }),
                         ..TaskInfo::default()
                     }),
-                });
+                }));
             }
-            Step::Kill { task } if self.connected => self.input(Input::KillTask {
+            Step::Kill { task } if self.connected => self.input(from_master(ToAgent::KillTask {
                 framework_id: framework_id(),
                 task_id: TaskId::new(format!("t{task}")),
                 kill_policy: None,
-            }),
+            })),
             Step::Started { executor } => {
                 if let Some(container_id) = self.container(executor) {
                     let process = ProcessId {
@@ -299,11 +299,11 @@ impl Simulation {
             Step::Acknowledge { task } if self.connected => {
                 let task_id = TaskId::new(format!("t{task}"));
                 if let Some(uuid) = self.unacknowledged.remove(&task_id) {
-                    self.input(Input::Acknowledge {
+                    self.input(from_master(ToAgent::AcknowledgeUpdate {
                         framework_id: framework_id(),
                         task_id,
                         uuid,
-                    });
+                    }));
                 }
             }
             Step::StreamEnds { executor } => {
@@ -327,10 +327,10 @@ impl Simulation {
                     });
                 }
             }
-            Step::Shutdown { executor } => self.input(Input::ShutdownExecutor {
+            Step::Shutdown { executor } => self.input(from_master(ToAgent::ShutdownExecutor {
                 framework_id: framework_id(),
                 executor_id: executor_id(executor),
-            }),
+            })),
             Step::MasterGoes => self.input(Input::Disconnected),
             Step::MasterComes if self.ready => self.input(Input::Registered(AgentId::new("S"))),
             Step::Wait { seconds } => self.wait(Duration::from_secs(seconds.into())),
@@ -412,11 +412,11 @@ impl Simulation {
             let Some((task_id, uuid)) = self.unacknowledged.pop_first() else {
                 break;
             };
-            self.input(Input::Acknowledge {
+            self.input(from_master(ToAgent::AcknowledgeUpdate {
                 framework_id: framework_id(),
                 task_id,
                 uuid,
-            });
+            }));
         }
     }
 }

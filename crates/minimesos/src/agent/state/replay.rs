@@ -11,7 +11,7 @@ use meson_mesos::types::TaskInfo;
 use serde_json::Value as Json;
 
 use super::records::{ProcessId, RunRecord, TaskRecord};
-use super::tests::ids;
+use super::tests::{from_master, ids};
 use super::*;
 use crate::agent::http;
 
@@ -211,10 +211,10 @@ impl Replay {
         let task: TaskInfo =
             serde_json::from_value(self.lines[index]["record"]["launch"]["task"].clone()).unwrap();
         let framework = self.framework.clone();
-        self.input(Input::RunTask {
-            framework: Box::new(framework),
+        self.input(from_master(ToAgent::RunTask {
+            framework,
             task: Box::new(task),
-        });
+        }));
     }
 
     fn request(&mut self, index: usize, line: &Json) {
@@ -283,26 +283,26 @@ impl Replay {
         match &recorded {
             Event::Launch(_) if Some(index) != first => self.launch(index),
             Event::Acknowledged(acknowledged) if self.sent.is_empty() => {
-                self.input(Input::Acknowledge {
+                self.input(from_master(ToAgent::AcknowledgeUpdate {
                     framework_id,
                     task_id: acknowledged.task_id.clone(),
                     uuid: acknowledged.uuid.clone(),
-                });
+                }));
             }
-            Event::Kill(kill) => self.input(Input::KillTask {
+            Event::Kill(kill) => self.input(from_master(ToAgent::KillTask {
                 framework_id,
                 task_id: kill.task_id.clone(),
                 kill_policy: kill.kill_policy,
-            }),
-            Event::Message(message) => self.input(Input::MessageToExecutor {
+            })),
+            Event::Message(message) => self.input(from_master(ToAgent::FrameworkMessage {
                 framework_id,
                 executor_id,
                 data: message.data.clone(),
-            }),
-            Event::Shutdown => self.input(Input::ShutdownExecutor {
+            })),
+            Event::Shutdown => self.input(from_master(ToAgent::ShutdownExecutor {
                 framework_id,
                 executor_id,
-            }),
+            })),
             _ => {}
         }
         let Some(sent) = self.sent.pop_front() else {

@@ -34,66 +34,74 @@ const MAX_UNLAUNCHED: usize = 256;
 /// A status that the agent itself reports for a task.
 #[derive(Debug, Clone)]
 pub(super) struct TaskOutcome {
-    pub(super) state: TaskState,
-    pub(super) reason: StatusReason,
-    pub(super) message: String,
+    state: TaskState,
+    reason: StatusReason,
+    message: String,
+    /// The exceeded limit, if that was the cause.
+    limitation: Option<TaskResourceLimitation>,
+}
+
+impl TaskOutcome {
+    pub(super) fn new(state: TaskState, reason: StatusReason, message: impl Into<String>) -> Self {
+        Self {
+            state,
+            reason,
+            message: message.into(),
+            limitation: None,
+        }
+    }
 }
 
 impl AgentState {
+    /// Replaces `state` by LOST for frameworks that are not PARTITION_AWARE.
+    fn or_lost(&self, framework_id: &FrameworkId, state: TaskState) -> TaskState {
+        match self.frameworks.get(framework_id) {
+            Some(framework) if framework.record.partition_aware() => state,
+            _ => TaskState::Lost,
+        }
+    }
+
     /// Returns the status for the tasks of an executor that has ended.
-    fn outcome(&self, framework_id: &FrameworkId, end_cause: &EndCause) -> TaskOutcome {
-        let aware = self
-            .frameworks
-            .get(framework_id)
-            .is_some_and(|framework| framework.record.partition_aware());
+    pub(super) fn outcome(&self, framework_id: &FrameworkId, end_cause: &EndCause) -> TaskOutcome {
+        let failed = |reason, message: String| TaskOutcome::new(TaskState::Failed, reason, message);
         match end_cause {
-            EndCause::Plain => TaskOutcome {
-                state: TaskState::Failed,
-                reason: StatusReason::ExecutorTerminated,
-                message: "Executor terminated".to_owned(),
-            },
-            EndCause::RegistrationTimeout => TaskOutcome {
-                state: TaskState::Failed,
-                reason: StatusReason::ExecutorRegistrationTimeout,
-                message: format!(
+            EndCause::Plain => failed(
+                StatusReason::ExecutorTerminated,
+                "Executor terminated".to_owned(),
+            ),
+            EndCause::RegistrationTimeout => failed(
+                StatusReason::ExecutorRegistrationTimeout,
+                format!(
                     "Executor did not register within {}",
                     format_duration(self.settings.timeouts.executor_registration)
                 ),
-            },
-            EndCause::ReregistrationTimeout(waited) => TaskOutcome {
+            ),
+            EndCause::ReregistrationTimeout(waited) => TaskOutcome::new(
                 // GONE and not DROPPED, because the process was running until now.
-                state: if aware {
-                    TaskState::Gone
-                } else {
-                    TaskState::Lost
-                },
-                reason: StatusReason::ExecutorReregistrationTimeout,
-                message: format!(
+                self.or_lost(framework_id, TaskState::Gone),
+                StatusReason::ExecutorReregistrationTimeout,
+                format!(
                     "Executor did not reregister within {}",
                     format_duration(*waited)
                 ),
-            },
-            EndCause::MemoryLimit { limit_mb, used_mb } => TaskOutcome {
-                state: TaskState::Failed,
-                reason: StatusReason::ContainerLimitationMemory,
-                message: format!(
+            ),
+            EndCause::MemoryLimit { limit_mb, used_mb } => {
+                let message = format!(
                     "Memory limit exceeded: Requested: {limit_mb:.0}MB Maximum Used: {used_mb:.0}MB"
-                ),
-            },
-            EndCause::LaunchFailed(LaunchFailure::Container(message)) => TaskOutcome {
-                state: TaskState::Failed,
-                reason: StatusReason::ContainerLaunchFailed,
-                message: format!("Failed to launch container: {message}"),
-            },
-            EndCause::LaunchFailed(LaunchFailure::Directory(message)) => TaskOutcome {
-                state: if aware {
-                    TaskState::Dropped
-                } else {
-                    TaskState::Lost
-                },
-                reason: StatusReason::ExecutorTerminated,
-                message: message.clone(),
-            },
+                );
+                let resources = vec![Resource::scalar("mem", *limit_mb)];
+                TaskOutcome {
+                    limitation: Some(TaskResourceLimitation { resources }),
+                    ..failed(StatusReason::ContainerLimitationMemory, message)
+                }
+            }
+            EndCause::LaunchFailed(LaunchFailure::Container(message)) => failed(
+                StatusReason::ContainerLaunchFailed,
+                format!("Failed to launch container: {message}"),
+            ),
+            EndCause::LaunchFailed(LaunchFailure::Directory(message)) => {
+                self.dropped(framework_id, StatusReason::ExecutorTerminated, message)
+            }
         }
     }
 
@@ -104,39 +112,8 @@ impl AgentState {
         reason: StatusReason,
         message: &str,
     ) -> TaskOutcome {
-        let aware = self
-            .frameworks
-            .get(framework_id)
-            .is_some_and(|framework| framework.record.partition_aware());
-        TaskOutcome {
-            state: if aware {
-                TaskState::Dropped
-            } else {
-                TaskState::Lost
-            },
-            reason,
-            message: message.to_owned(),
-        }
-    }
-
-    /// Ends a task of an executor that has ended.
-    pub(super) fn executor_gone(
-        &mut self,
-        framework_id: &FrameworkId,
-        task_id: &TaskId,
-        end_cause: &EndCause,
-        now: Moment,
-        out: &mut Out,
-    ) {
-        let outcome = self.outcome(framework_id, end_cause);
-        self.report_with_limit(
-            framework_id,
-            task_id,
-            outcome,
-            limitation(end_cause),
-            now,
-            out,
-        );
+        let state = self.or_lost(framework_id, TaskState::Dropped);
+        TaskOutcome::new(state, reason, message)
     }
 
     /// Creates a status update for a known task.
@@ -145,18 +122,6 @@ impl AgentState {
         framework_id: &FrameworkId,
         task_id: &TaskId,
         outcome: TaskOutcome,
-        now: Moment,
-        out: &mut Out,
-    ) {
-        self.report_with_limit(framework_id, task_id, outcome, None, now, out);
-    }
-
-    fn report_with_limit(
-        &mut self,
-        framework_id: &FrameworkId,
-        task_id: &TaskId,
-        outcome: TaskOutcome,
-        limitation: Option<TaskResourceLimitation>,
         now: Moment,
         out: &mut Out,
     ) {
@@ -179,7 +144,7 @@ impl AgentState {
             executor_id: Some(task.record.executor_id.clone()),
             timestamp: Some(now.as_seconds()),
             uuid: Some(uuid),
-            limitation,
+            limitation: outcome.limitation,
             ..TaskStatus::default()
         };
         self.enqueue(framework_id, status, now, out);
@@ -461,16 +426,6 @@ impl AgentState {
             self.send(framework_id, task_id, RETRY_MIN, now, out);
         }
     }
-}
-
-/// Returns the exceeded limit, if that was the cause.
-fn limitation(end_cause: &EndCause) -> Option<TaskResourceLimitation> {
-    let EndCause::MemoryLimit { limit_mb, .. } = end_cause else {
-        return None;
-    };
-    Some(TaskResourceLimitation {
-        resources: vec![Resource::scalar("mem", *limit_mb)],
-    })
 }
 
 /// Informs an executor that the scheduler has received one of its updates.

@@ -51,6 +51,10 @@ pub(super) fn ids(last: u128) -> Box<dyn FnMut() -> Uuid + Send> {
     })
 }
 
+pub(super) fn from_master(message: ToAgent) -> Input {
+    Input::Master(Box::new(message))
+}
+
 fn agent_info() -> AgentInfo {
     AgentInfo {
         hostname: "host".to_owned(),
@@ -126,10 +130,10 @@ impl Harness {
     }
 
     fn run(&mut self, task: TaskInfo) {
-        self.input(Input::RunTask {
-            framework: Box::new(self.framework()),
+        self.input(from_master(ToAgent::RunTask {
+            framework: self.framework(),
             task: Box::new(task),
-        });
+        }));
     }
 
     fn run_custom(&mut self, task: &str) {
@@ -202,19 +206,19 @@ impl Harness {
     }
 
     fn acknowledge_data(&mut self, task: &str, uuid: Data) {
-        self.input(Input::Acknowledge {
+        self.input(from_master(ToAgent::AcknowledgeUpdate {
             framework_id: FrameworkId::new(FRAMEWORK),
             task_id: TaskId::new(task),
             uuid,
-        });
+        }));
     }
 
     fn kill(&mut self, task: &str) {
-        self.input(Input::KillTask {
+        self.input(from_master(ToAgent::KillTask {
             framework_id: FrameworkId::new(FRAMEWORK),
             task_id: TaskId::new(task),
             kill_policy: None,
-        });
+        }));
     }
 
     fn end(&mut self, container_id: &ContainerId, status: i32) {

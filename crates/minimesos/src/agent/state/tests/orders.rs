@@ -53,7 +53,7 @@ fn kills_of_unknown_tasks_are_reported() {
     framework
         .capabilities
         .push(CapabilityType::PartitionAware.into());
-    harness.input(Input::UpdateFramework(Box::new(framework)));
+    harness.input(from_master(ToAgent::UpdateFramework { framework }));
     harness.take();
     harness.kill("unknown");
     assert_eq!(harness.only_update().state, TaskState::Gone);
@@ -79,10 +79,10 @@ fn executor_exits_are_reported_after_a_reconnect() {
 #[test]
 fn executors_are_killed_after_their_grace_period() {
     let (mut harness, container, _) = Harness::with_running_task();
-    harness.input(Input::ShutdownExecutor {
+    harness.input(from_master(ToAgent::ShutdownExecutor {
         framework_id: FrameworkId::new(FRAMEWORK),
         executor_id: ExecutorId::new("e"),
-    });
+    }));
     assert_eq!(names(&harness.events()), ["SHUTDOWN"]);
     harness.pass(Duration::from_millis(4_999));
     assert_eq!(harness.take(), []);
@@ -97,10 +97,10 @@ fn executors_are_killed_after_their_grace_period() {
 #[test]
 fn tasks_for_an_ending_executor_are_lost() {
     let (mut harness, ..) = Harness::with_running_task();
-    harness.input(Input::ShutdownExecutor {
+    harness.input(from_master(ToAgent::ShutdownExecutor {
         framework_id: FrameworkId::new(FRAMEWORK),
         executor_id: ExecutorId::new("e"),
-    });
+    }));
     harness.take();
     harness.run_custom("t2");
     let update = harness.only_update();
@@ -120,7 +120,9 @@ fn ended_executors_are_started_again() {
 #[test]
 fn removed_frameworks_send_no_updates() {
     let (mut harness, container, _) = Harness::with_running_task();
-    harness.input(Input::ShutdownFramework(FrameworkId::new(FRAMEWORK)));
+    harness.input(from_master(ToAgent::ShutdownFramework {
+        framework_id: FrameworkId::new(FRAMEWORK),
+    }));
     assert_eq!(names(&harness.events()), ["SHUTDOWN"]);
     harness.update("e", status("t", TaskState::Killed, 5));
     let out = harness.take();
@@ -140,10 +142,12 @@ fn removed_frameworks_send_no_updates() {
 #[test]
 fn messages_are_dropped_without_a_stream() {
     let (mut harness, ..) = Harness::with_running_task();
-    let to_executor = |data: &str| Input::MessageToExecutor {
-        framework_id: FrameworkId::new(FRAMEWORK),
-        executor_id: ExecutorId::new("e"),
-        data: Data::from(data),
+    let to_executor = |data: &str| {
+        from_master(ToAgent::FrameworkMessage {
+            framework_id: FrameworkId::new(FRAMEWORK),
+            executor_id: ExecutorId::new("e"),
+            data: Data::from(data),
+        })
     };
     harness.input(to_executor("hello"));
     assert_eq!(names(&harness.events()), ["MESSAGE"]);
@@ -255,7 +259,7 @@ fn updates_are_repeated_when_a_scheduler_reconnects() {
     harness.pass(seconds(100));
     harness.take();
     let framework = harness.framework();
-    harness.input(Input::UpdateFramework(Box::new(framework)));
+    harness.input(from_master(ToAgent::UpdateFramework { framework }));
     assert_eq!(
         harness.sent_updates(),
         [("t".to_owned(), TaskState::Killed)]
@@ -312,7 +316,9 @@ fn draining_kills_all_tasks_within_the_limit() {
     });
     harness.run(slow);
     harness.take();
-    harness.input(Input::Drain(Some(seconds(3).into())));
+    harness.input(from_master(ToAgent::Drain {
+        max_grace_period: Some(seconds(3).into()),
+    }));
     let kills = harness.events();
     assert_eq!(names(&kills), ["KILL", "KILL"]);
     for (to, event) in kills {
@@ -354,7 +360,9 @@ fn draining_keeps_shorter_grace_periods() {
     harness.started(&container);
     harness.subscribe("e");
     harness.take();
-    harness.input(Input::Drain(Some(seconds(600).into())));
+    harness.input(from_master(ToAgent::Drain {
+        max_grace_period: Some(seconds(600).into()),
+    }));
     let kill = harness.events().pop();
     let Some((_, Event::Kill(kill))) = kill else {
         panic!("{kill:?}");
