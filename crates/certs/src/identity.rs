@@ -23,13 +23,12 @@ const ISSUE: &str = "make a new certificate with `mesonctl certs issue`";
 
 /// A node's certificate, its key, and the authorities that it trusts. All parts have been checked
 /// to fit together.
+#[derive(Clone)]
 pub struct Identity {
     id: PeerId,
     cluster: String,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
+    keys: Arc<ServerKeys>,
     roots: Arc<RootCertStore>,
-    not_after: SystemTime,
 }
 
 impl Identity {
@@ -59,76 +58,56 @@ impl Identity {
                 format!("is not the key of {NODE_CERTIFICATE} in the same folder ({error})")
             })
             .map_err(wrong(NODE_KEY, COPY_AGAIN))?;
-        let identity = Self {
-            id,
-            cluster,
+        let keys = ServerKeys {
             chain,
             key,
-            roots,
             not_after,
         };
-        identity.checked(now, &folder.join(NODE_CERTIFICATE))
+        let path = folder.join(NODE_CERTIFICATE);
+        Self::checked(id, cluster, keys, roots, now, &path)
     }
 
-    /// Makes an identity of a certificate that a coordinator has issued to itself. `path` is the
-    /// certificate that signed it.
-    pub(crate) fn issued(
+    /// Returns the identity if another node would accept its certificate at `now`. Errors name `path`.
+    pub(crate) fn checked(
         id: PeerId,
-        cluster: &str,
-        keys: &ServerKeys,
+        cluster: String,
+        keys: ServerKeys,
         roots: Arc<RootCertStore>,
         now: SystemTime,
         path: &Path,
     ) -> Result<Self, CertError> {
-        let identity = Self {
-            id,
-            cluster: cluster.to_owned(),
-            chain: keys.chain.clone(),
-            key: keys.key.clone_key(),
-            roots,
-            not_after: keys.not_after,
-        };
-        identity.checked(now, path)
-    }
-
-    /// Returns the identity if another node would accept it at `now`.
-    fn checked(self, now: SystemTime, path: &Path) -> Result<Self, CertError> {
-        match self.check(now) {
-            Ok(()) => Ok(self),
-            Err(Rejection::NotValidYet) => Err(CertError::NotValidYet {
-                path: path.to_owned(),
-            }),
-            Err(Rejection::Other(reason, remedy)) => Err(CertError::wrong(path, reason, remedy)),
-        }
-    }
-
-    /// Verifies the certificate at `now`, as another node does.
-    fn check(&self, now: SystemTime) -> Result<(), Rejection> {
         let other = |error: &dyn fmt::Display| {
-            Rejection::Other(format!("would not be accepted ({error})"), ISSUE)
+            CertError::wrong(path, format!("would not be accepted ({error})"), ISSUE)
         };
         let provider = crate::crypto::crypto();
-        let verifier = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), provider)
+        let verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider)
             .build()
             .map_err(|error| other(&error))?;
-        let name = ServerName::try_from(dns_name(self.id, &self.cluster))
-            .map_err(|error| other(&error))?;
+        let name = ServerName::try_from(dns_name(id, &cluster)).map_err(|error| other(&error))?;
         let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
         let now = UnixTime::since_unix_epoch(since_epoch);
-        match verifier.verify_server_cert(&self.chain[0], &self.chain[1..], &name, &[], now) {
-            Ok(_) => Ok(()),
+        match verifier.verify_server_cert(&keys.chain[0], &keys.chain[1..], &name, &[], now) {
+            Ok(_) => Ok(Self {
+                id,
+                cluster,
+                keys: Arc::new(keys),
+                roots,
+            }),
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::Expired | CertificateError::ExpiredContext { .. },
-            )) => Err(Rejection::Other("has expired".to_owned(), ISSUE)),
+            )) => Err(CertError::wrong(path, "has expired", ISSUE)),
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
-            )) => Err(Rejection::NotValidYet),
+            )) => Err(CertError::NotValidYet {
+                path: path.to_owned(),
+            }),
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            )) => Err(Rejection::Other(
-                format!("was not signed by {AUTHORITY_CERTIFICATE} in the same folder"),
-                COPY_AGAIN,
-            )),
+            )) => {
+                let reason =
+                    format!("was not signed by {AUTHORITY_CERTIFICATE} in the same folder");
+                Err(CertError::wrong(path, reason, COPY_AGAIN))
+            }
             Err(error) => Err(other(&error)),
         }
     }
@@ -146,12 +125,12 @@ impl Identity {
     /// Returns the certificate, followed by intermediate authorities if there are any.
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
-        &self.chain
+        &self.keys.chain
     }
 
     #[must_use]
     pub fn key(&self) -> &PrivateKeyDer<'static> {
-        &self.key
+        &self.keys.key
     }
 
     /// Returns the authorities that this node trusts. There are two while a new authority replaces
@@ -164,20 +143,7 @@ impl Identity {
     /// Returns when the certificate expires.
     #[must_use]
     pub fn not_after(&self) -> SystemTime {
-        self.not_after
-    }
-}
-
-impl Clone for Identity {
-    fn clone(&self) -> Self {
-        Self {
-            id: self.id,
-            cluster: self.cluster.clone(),
-            chain: self.chain.clone(),
-            key: self.key.clone_key(),
-            roots: self.roots.clone(),
-            not_after: self.not_after,
-        }
+        self.keys.not_after
     }
 }
 
@@ -187,14 +153,7 @@ impl fmt::Debug for Identity {
         f.debug_struct("Identity")
             .field("id", &self.id)
             .field("cluster", &self.cluster)
-            .field("not_after", &self.not_after)
+            .field("not_after", &self.keys.not_after)
             .finish_non_exhaustive()
     }
-}
-
-/// Why a certificate would be rejected.
-enum Rejection {
-    NotValidYet,
-    /// Reason and remedy.
-    Other(String, &'static str),
 }

@@ -125,14 +125,8 @@ impl Intermediate {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         let keys = self.issue(vec![dns_name(id, &self.cluster)], usages, now)?;
-        Identity::issued(
-            id,
-            &self.cluster,
-            &keys,
-            self.roots.clone(),
-            now,
-            &self.path,
-        )
+        let (cluster, roots) = (self.cluster.clone(), self.roots.clone());
+        Identity::checked(id, cluster, keys, roots, now, &self.path)
     }
 
     /// Issues the certificate of an HTTPS server for these host names and IP addresses.

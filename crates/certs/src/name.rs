@@ -30,12 +30,6 @@ impl PeerId {
     }
 }
 
-impl From<u64> for PeerId {
-    fn from(value: u64) -> Self {
-        Self(value)
-    }
-}
-
 impl fmt::Display for PeerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)

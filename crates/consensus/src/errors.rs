@@ -117,9 +117,13 @@ impl OpenError {
         if !is_lost_data(&source) {
             return Self::io(dir, action, source);
         }
+        Self::damaged(dir, format!("cannot {action}: {source}"))
+    }
+
+    pub(crate) fn damaged(dir: &Path, reason: impl ToString) -> Self {
         Self::Damaged {
             dir: dir.to_owned(),
-            reason: format!("cannot {action}: {source}"),
+            reason: reason.to_string(),
         }
     }
 
@@ -156,10 +160,7 @@ impl FileError {
 
     pub(crate) fn at(self, dir: &Path) -> OpenError {
         match self {
-            Self::Damaged(reason) => OpenError::Damaged {
-                dir: dir.to_owned(),
-                reason,
-            },
+            Self::Damaged(reason) => OpenError::damaged(dir, reason),
             Self::Unreadable(reason) => {
                 OpenError::io(dir, "check the files", io::Error::other(reason))
             }

@@ -46,42 +46,24 @@ impl FailureReport {
 
     /// Reports a failure that may be caused by the disk.
     pub(crate) fn report(&self, action: impl Into<String>, cause: impl ToString) {
-        self.publish(Failure {
-            action: action.into(),
-            cause: cause.to_string(),
-            kind: FailureKind::Other,
-            remedy: "check the disk's space and health, then restart the node".to_owned(),
-        });
+        let remedy = "check the disk's space and health, then restart the node";
+        self.publish(FailureKind::Other, action, cause, remedy);
     }
 
     /// Reports that the node needs another release.
     pub(crate) fn needs_upgrade(&self, action: String, cause: String, remedy: String) {
-        self.publish(Failure {
-            action,
-            cause,
-            kind: FailureKind::Other,
-            remedy,
-        });
+        self.publish(FailureKind::Other, action, cause, &remedy);
     }
 
     /// Reports that the node's data cannot be trusted any more.
     pub(crate) fn must_be_replaced(&self, action: impl Into<String>, cause: impl ToString) {
-        self.publish(Failure {
-            action: action.into(),
-            cause: cause.to_string(),
-            kind: FailureKind::Unfit,
-            remedy: REPLACE.to_owned(),
-        });
+        self.publish(FailureKind::Unfit, action, cause, REPLACE);
     }
 
     /// Reports that the node has commits which the others lack.
     pub(crate) fn diverged(&self, action: String, cause: &str) {
-        self.publish(Failure {
-            action,
-            cause: cause.to_owned(),
-            kind: FailureKind::Diverged,
-            remedy: format!("its data folder is kept; {CHOOSE_HISTORY}"),
-        });
+        let remedy = format!("its data folder is kept; {CHOOSE_HISTORY}");
+        self.publish(FailureKind::Diverged, action, cause, &remedy);
     }
 
     /// Wraps a task that cannot be restarted, so that its panic fails the node.
@@ -96,17 +78,25 @@ impl FailureReport {
         let report = self.clone();
         AssertUnwindSafe(task).catch_unwind().map(move |ended| {
             if ended.is_err() {
-                report.publish(Failure {
-                    action: action.to_owned(),
-                    cause: "its task crashed".to_owned(),
-                    kind: FailureKind::Other,
-                    remedy: "restart the node, and report the panic in its log".to_owned(),
-                });
+                let remedy = "restart the node, and report the panic in its log";
+                report.publish(FailureKind::Other, action, "its task crashed", remedy);
             }
         })
     }
 
-    fn publish(&self, failure: Failure) {
+    fn publish(
+        &self,
+        kind: FailureKind,
+        action: impl Into<String>,
+        cause: impl ToString,
+        remedy: &str,
+    ) {
+        let failure = Failure {
+            kind,
+            action: action.into(),
+            cause: cause.to_string(),
+            remedy: remedy.to_owned(),
+        };
         self.0.send_if_modified(|current| {
             if current.is_some() {
                 return false;

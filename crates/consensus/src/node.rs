@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, atomic::Ordering},
     time::Duration,
 };
 
@@ -32,7 +32,7 @@ use crate::{
     shard::{Shard, ShardInner},
     shard_list::ShardList,
     status::{DiskSpace, IoStats, NodeStatus},
-    store::{self, Damage, LogWriter, StateMachine, Store, StoreRef, WriterHandle},
+    store::{self, Damage, LogWriter, StateMachine, Store, StoreRef, WriterHandle, lock},
     traffic::Traffic,
 };
 
@@ -83,12 +83,7 @@ struct Running {
 impl Drop for NodeInner {
     fn drop(&mut self) {
         self.closing.send_replace(true);
-        if let Some(mut running) = self
-            .running
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
-        {
+        if let Some(mut running) = lock(&self.running).take() {
             // The tasks end by themselves because of `closing`. Aborting them would lose answers.
             running.tasks.detach_all();
         }
@@ -395,8 +390,7 @@ impl ConsensusNode {
 
     /// Starts a small write with a sync, so that [`pending_write`](Self::pending_write) shows the disk of an idle node.
     pub fn probe_disk(&self) {
-        let running = self.inner.running.lock();
-        if let Some(running) = &*running.unwrap_or_else(PoisonError::into_inner) {
+        if let Some(running) = &*lock(&self.inner.running) {
             running.writer.probe();
         }
     }
@@ -433,7 +427,7 @@ impl ConsensusNode {
     /// Returns whether a data directory contains no node yet.
     #[must_use]
     pub fn is_new(dir: impl AsRef<Path>) -> bool {
-        Store::is_new(dir.as_ref())
+        store::is_new(dir.as_ref())
     }
 
     /// Serves a stream that another node opened through its [`crate::Network`], until it ends.
@@ -473,12 +467,7 @@ impl ConsensusNode {
     /// the directory can be opened again, unless a [`crate::View`] still exists.
     pub async fn shutdown(&self) {
         self.inner.closing.send_replace(true);
-        let running = self
-            .inner
-            .running
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let running = lock(&self.inner.running).take();
         let Some(Running { mut tasks, writer }) = running else {
             return;
         };

@@ -13,9 +13,9 @@ use tokio::{
 
 use crate::{
     errors::ProposeError,
-    ids::{LogIndex, NodeId, ShardId, Term},
+    ids::{LogIndex, ShardId, Term},
     options::Limits,
-    raft::{self, Rest, ShardRaft, WriteError},
+    raft::{self, Rest, ShardRaft},
     raft_types::{Command, Commands, Outcome, Written},
 };
 
@@ -180,7 +180,6 @@ impl EntryWriter {
                 }
             }
             Err(error) => {
-                let error = self.explain(error);
                 for reply in replies {
                     let _ = reply.send(Err(error.clone()));
                 }
@@ -190,34 +189,20 @@ impl EntryWriter {
 
     /// Appends an entry. Tries again while the leader has lost contact with its majority, which can
     /// happen on a busy machine. The term is still the same, so proposers need not start again.
-    async fn write(&self, commands: Commands) -> Result<Written, WriteError> {
+    async fn write(&self, commands: Commands) -> Result<Written, ProposeError> {
         self.rest.end_for_write().await;
         let until = Instant::now() + self.quorum_timeout;
         loop {
             match raft::write(&self.raft, commands.clone()).await {
-                Err(WriteError::NoQuorum) if Instant::now() < until && !*self.closing.borrow() => {
+                Err(ProposeError::NotLeader { .. })
+                    if Instant::now() < until && !*self.closing.borrow() =>
+                {
                     sleep(RETRY_PAUSE).await;
                 }
-                written => return written,
-            }
-        }
-    }
-
-    fn explain(&self, error: WriteError) -> ProposeError {
-        match error {
-            // The entry may or may not have been appended before this node was deposed. Both cases
-            // are reported as `Interrupted`.
-            WriteError::LeadershipLost { leader } => ProposeError::Interrupted {
-                leader: leader.map(NodeId::new),
-            },
-            WriteError::NoQuorum => ProposeError::NotLeader { leader: None },
-            WriteError::Stopped => ProposeError::Closed,
-            WriteError::Failed { reason } => {
-                if *self.closing.borrow() {
-                    ProposeError::Closed
-                } else {
-                    ProposeError::Fatal { reason }
+                Err(ProposeError::Fatal { .. }) if *self.closing.borrow() => {
+                    return Err(ProposeError::Closed);
                 }
+                written => return written,
             }
         }
     }

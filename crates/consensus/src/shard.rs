@@ -18,7 +18,7 @@ use crate::{
     leadership::Leadership,
     members::{Member, Members, MembershipError},
     proposer::{Committed, Proposal},
-    raft::{self, ReadBarrierError},
+    raft,
     raft_types::Commands,
     replica::{Erasure, Replica},
     status::{ReplicaLog, ShardStatus},
@@ -101,27 +101,17 @@ impl Shard {
             });
         }
         let (reply, answer) = oneshot::channel();
-        if self
-            .replica()
-            .queue
-            .send(Proposal {
-                fence,
-                command,
-                reply,
-            })
-            .await
-            .is_err()
-        {
-            self.check_open()?;
-            return Err(ProposeError::Closed);
+        let proposal = Proposal {
+            fence,
+            command,
+            reply,
+        };
+        let is_queued = self.replica().queue.send(proposal).await.is_ok();
+        if is_queued && let Ok(result) = answer.await {
+            return result;
         }
-        match answer.await {
-            Ok(result) => result,
-            Err(_) => {
-                self.check_open()?;
-                Err(ProposeError::Closed)
-            }
-        }
+        self.check_open()?;
+        Err(ProposeError::Closed)
     }
 
     fn check_open(&self) -> Result<(), ProposeError> {
@@ -167,16 +157,17 @@ impl Shard {
         }
         if consistency == Consistency::Linearizable {
             // On the heap, because this future is large, and would be a part of each caller's future.
-            Box::pin(self.replica().rest.read_barrier())
-                .await
-                .map_err(|error| match error {
-                    ReadBarrierError::NotLeader { leader } => ReadError::NotLeader {
-                        leader: leader.map(NodeId::new),
-                    },
-                    ReadBarrierError::NoQuorum { reason } => ReadError::NoQuorum { reason },
-                    ReadBarrierError::Stopped => ReadError::Closed,
-                })?;
+            Box::pin(self.replica().rest.read_barrier()).await?;
         }
+        self.read_local()
+    }
+
+    /// Returns the state that this replica has applied, also while the node closes.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn read_local(&self) -> Result<View, ReadError> {
+        let inner = &*self.inner;
         let store = inner.store.get().ok_or(ReadError::Closed)?;
         Ok(View::new(
             store.state_snapshot(inner.id)?,

@@ -1,6 +1,7 @@
-//! The processes of this machine, read from `/proc`.
+//! The processes of this machine, read from `/proc`, and the output of this one.
 
 mod allowance;
+mod output;
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -12,6 +13,7 @@ use std::sync::LazyLock;
 use procfs_core::FromRead;
 
 pub use self::allowance::usable_memory;
+pub use self::output::exit_if_output_is_closed;
 
 /// Fields of `/proc/PID/stat`: <https://man7.org/linux/man-pages/man5/proc_pid_stat.5.html>.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,6 +17,35 @@ const COPIED_BYTES: usize = 2048;
 /// The most that is read from the connection at once.
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// Returns both halves of a stream with the peer at `address`. `limit` is the largest frame, in bytes.
+pub(crate) fn halves(
+    peer: PeerId,
+    address: SocketAddr,
+    (send, receive): (SendStream, RecvStream),
+    limit: usize,
+    rejections: &Arc<RejectionLog>,
+) -> (FrameSender, FrameReceiver) {
+    let sender = FrameSender {
+        peer,
+        stream: send,
+        limit,
+        priority: None,
+        pending: [Bytes::new(), Bytes::new()],
+        finished: false,
+    };
+    let receiver = FrameReceiver {
+        peer,
+        address,
+        stream: receive,
+        limit,
+        buffer: BytesMut::new(),
+        state: State::Open,
+        reset: None,
+        rejections: rejections.clone(),
+    };
+    (sender, receiver)
+}
+
 /// Sends frames in order.
 ///
 /// If it is dropped before [`finish`](Self::finish), it resets the stream, so that the receiver
@@ -34,17 +63,6 @@ pub struct FrameSender {
 }
 
 impl FrameSender {
-    pub(crate) fn new(peer: PeerId, stream: SendStream, limit: usize) -> Self {
-        Self {
-            peer,
-            stream,
-            limit,
-            priority: None,
-            pending: [Bytes::new(), Bytes::new()],
-            finished: false,
-        }
-    }
-
     /// Sends a frame. Waits while the receiver has too many unread bytes.
     ///
     /// If the future is dropped, the frame is either not sent at all, or sent completely before the
@@ -162,25 +180,6 @@ enum State {
 }
 
 impl FrameReceiver {
-    pub(crate) fn new(
-        peer: PeerId,
-        address: SocketAddr,
-        stream: RecvStream,
-        limit: usize,
-        rejections: Arc<RejectionLog>,
-    ) -> Self {
-        Self {
-            peer,
-            address,
-            stream,
-            limit,
-            buffer: BytesMut::new(),
-            state: State::Open,
-            reset: None,
-            rejections,
-        }
-    }
-
     /// Returns the next frame, or `None` at the end of the stream. If the future is dropped,
     /// nothing is lost.
     ///

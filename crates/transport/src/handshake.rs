@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meson_certs::PeerId;
 use quinn::Connection;
 
-use crate::frames::{FrameReceiver, FrameSender};
+use crate::frames::{FrameReceiver, FrameSender, halves};
 use crate::rejections::RejectionLog;
 use crate::service::Urgency;
 use crate::wire::{self, ConnectionKind, Hello, MAX_HEAD_BYTES, Versions, close};
@@ -53,7 +53,8 @@ impl LocalNode {
             .open_bi()
             .await
             .map_err(|error| wire::explain(&error))?;
-        let (mut sender, mut receiver) = halves(connection, stream, peer, rejections);
+        let address = connection.remote_address();
+        let (mut sender, mut receiver) = halves(peer, address, stream, MAX_HEAD_BYTES, rejections);
         send(&mut sender, &self.hello(kind)).await?;
         sender.finish();
         let received = receive(&mut receiver).await;
@@ -77,7 +78,8 @@ impl LocalNode {
             .accept_bi()
             .await
             .map_err(|error| wire::explain(&error))?;
-        let (mut sender, mut receiver) = halves(connection, stream, peer, rejections);
+        let address = connection.remote_address();
+        let (mut sender, mut receiver) = halves(peer, address, stream, MAX_HEAD_BYTES, rejections);
         let hello = match receive(&mut receiver).await {
             Ok(hello) => hello,
             Err(reason) => {
@@ -123,19 +125,6 @@ impl LocalNode {
             kind: hello.kind,
         })
     }
-}
-
-fn halves(
-    connection: &Connection,
-    (send, receive): (quinn::SendStream, quinn::RecvStream),
-    peer: PeerId,
-    rejections: &Arc<RejectionLog>,
-) -> (FrameSender, FrameReceiver) {
-    let address = connection.remote_address();
-    (
-        FrameSender::new(peer, send, MAX_HEAD_BYTES),
-        FrameReceiver::new(peer, address, receive, MAX_HEAD_BYTES, rejections.clone()),
-    )
 }
 
 async fn send(sender: &mut FrameSender, hello: &Hello) -> Result<(), String> {

@@ -35,19 +35,19 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `mesh` | [`Mesh`]: start, stop, members |
 //! | `call` | sends calls and opens streams |
+//! | `mesh` | [`Mesh`]: start, stop, members |
 //! | `serve` | accepts connections, and serves calls and streams |
 //! | `dial` | opens connections and keeps them open |
 //! | `shared` | state of all tasks: members and incoming connections |
 //! | `peer` | one member and the connections to it |
 //! | `handshake` | first stream of a connection |
 //! | `tls` | settings of TLS and QUIC |
-//! | `options`, `handler`, `status` | interface of the crate |
+//! | `options`, `handler` | interface of the crate |
 //! | `frames` | sends and receives frames |
 //! | `rejections` | counts and logs refused connections and streams |
 //! | `wire` | format of the bytes |
-//! | `service`, `errors` | purpose and urgency of a message; errors |
+//! | `service`, `status`, `errors` | purpose and urgency of a message; status of a mesh; errors |
 //!
 //! An import points only down this table.
 

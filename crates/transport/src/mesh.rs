@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use meson_certs::{Identity, PeerId};
 use quinn::{Endpoint, TokioRuntime};
 use rand::rngs::StdRng;
@@ -14,17 +13,15 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::errors::{CallError, MeshError};
-use crate::frames::{FrameReceiver, FrameSender};
+use crate::errors::MeshError;
 use crate::handshake::LocalNode;
 use crate::options::{Members, MeshOptions};
 use crate::peer::Peer;
-use crate::service::{Service, Urgency};
 use crate::shared::{Shared, State};
 use crate::status::{MeshCounters, PeerStatus};
 use crate::tls::{self, Settings};
 use crate::wire::close;
-use crate::{call, dial, serve};
+use crate::{dial, serve};
 
 /// How long handlers of streams may take to end at a shutdown.
 const GRACE: Duration = Duration::from_secs(1);
@@ -34,7 +31,7 @@ const GRACE: Duration = Duration::from_secs(1);
 /// It runs until [`shutdown`](Self::shutdown), even if all handles are dropped.
 #[derive(Clone)]
 pub struct Mesh {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Mesh {
@@ -134,38 +131,6 @@ impl Mesh {
         self.shared.state().is_open = false;
     }
 
-    /// Sends a request and waits for the answer. `deadline` includes the time to connect. If the
-    /// future is dropped, the callee stops working on the request.
-    ///
-    /// # Errors
-    /// See [`CallError`]: each variant states whether the callee may have handled the request.
-    pub async fn call(
-        &self,
-        to: PeerId,
-        urgency: Urgency,
-        service: Service,
-        body: Bytes,
-        deadline: Duration,
-    ) -> Result<Bytes, CallError> {
-        call::call(&self.shared, to, urgency, service, body, deadline).await
-    }
-
-    /// Opens a stream of frames in both directions. `deadline` limits only the opening. The stream
-    /// ends when both sides have finished, or when one side drops it.
-    ///
-    /// # Errors
-    /// See [`CallError`].
-    pub async fn open(
-        &self,
-        to: PeerId,
-        urgency: Urgency,
-        service: Service,
-        opening: Bytes,
-        deadline: Duration,
-    ) -> Result<(FrameSender, FrameReceiver), CallError> {
-        call::open(&self.shared, to, urgency, service, opening, deadline).await
-    }
-
     /// Returns the status of all other members, in the order of their numbers.
     #[must_use]
     pub fn peers(&self) -> Vec<PeerStatus> {
@@ -186,29 +151,24 @@ impl Mesh {
     /// Returns a random number that each process of a member chooses when it starts. `None`: not connected.
     #[must_use]
     pub fn process(&self, of: PeerId) -> Option<u64> {
-        self.shared.peer(of)?.process()
+        Some(self.shared.peer(of)?.main()?.incarnation)
     }
 
     /// Returns the address at which a member has answered. `None`: not connected.
     #[must_use]
     pub fn reached_at(&self, member: PeerId) -> Option<String> {
-        self.shared.peer(member)?.reached_at()
+        Some(self.shared.peer(member)?.main()?.host.to_string())
     }
 
     /// Returns the time of a packet to a member and back, as the transport estimates it now. `None`: not connected.
     #[must_use]
     pub fn round_trip(&self, to: PeerId) -> Option<Duration> {
-        self.shared.peer(to)?.round_trip()
+        Some(self.shared.peer(to)?.main()?.connection.rtt())
     }
 
     #[must_use]
     pub fn counters(&self) -> MeshCounters {
-        let rejections = &self.shared.rejections;
-        MeshCounters {
-            refused_connections: rejections.refused_connections(),
-            bad_streams: rejections.bad_streams(),
-            duplicate_nodes: rejections.duplicate_nodes(),
-        }
+        self.shared.rejections.counters()
     }
 
     /// Replaces the certificate for new connections, in both directions. Open connections stay.

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use meson_certs::PeerId;
 use quinn::{Connection, VarInt};
@@ -62,7 +61,7 @@ fn if_open(current: &Option<OpenConnection>) -> Option<OpenConnection> {
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) id: PeerId,
-    pub(crate) address: Mutex<String>,
+    address: Mutex<String>,
     main: PeerConnection,
     bulk: PeerConnection,
     /// Cancelled when the peer is no longer a member, and at shutdown.
@@ -128,6 +127,10 @@ impl Peer {
         }
     }
 
+    pub(crate) fn address(&self) -> String {
+        lock(&self.address).clone()
+    }
+
     /// Sets the address. If it is a new one, the connections are opened again.
     pub(crate) fn set_address(&self, address: &str) {
         {
@@ -170,19 +173,9 @@ impl Peer {
             .fetch_add(stats.udp_rx.bytes, Ordering::Relaxed);
     }
 
-    /// Returns the number of the peer's process, if the main connection is open.
-    pub(crate) fn process(&self) -> Option<u64> {
-        Some(self.main.open()?.incarnation)
-    }
-
-    /// Returns the address of the main connection, if it is open.
-    pub(crate) fn reached_at(&self) -> Option<String> {
-        Some(self.main.open()?.host.to_string())
-    }
-
-    /// Returns the measured round trip of the main connection, if it is open.
-    pub(crate) fn round_trip(&self) -> Option<Duration> {
-        Some(self.main.open()?.connection.rtt())
+    /// Returns the main connection, if it is open.
+    pub(crate) fn main(&self) -> Option<OpenConnection> {
+        self.main.open()
     }
 
     /// Returns the peer's status. `incoming` are the connections that the peer has opened.
@@ -191,9 +184,9 @@ impl Peer {
         let bulk = self.bulk.open();
         let mut status = PeerStatus {
             id: self.id,
-            address: lock(&self.address).clone(),
+            address: self.address(),
             connected_for: main.as_ref().map(|open| open.since.elapsed()),
-            rtt: self.round_trip(),
+            rtt: main.as_ref().map(|open| open.connection.rtt()),
             version: main.as_ref().map(|open| open.version),
             bulk: bulk.is_some(),
             incoming: incoming.len(),

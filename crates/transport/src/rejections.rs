@@ -9,6 +9,8 @@ use std::time::Duration;
 use meson_certs::PeerId;
 use tokio::time::Instant;
 
+use crate::status::MeshCounters;
+
 /// Each address causes one warning within this time. Further events are logged at debug level.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// How many addresses are remembered. If all of them are recent, events from other addresses cause
@@ -52,16 +54,12 @@ impl RejectionLog {
         }
     }
 
-    pub(crate) fn refused_connections(&self) -> u64 {
-        self.refused_connections.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn duplicate_nodes(&self) -> u64 {
-        self.duplicate_nodes.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn bad_streams(&self) -> u64 {
-        self.bad_streams.load(Ordering::Relaxed)
+    pub(crate) fn counters(&self) -> MeshCounters {
+        MeshCounters {
+            refused_connections: self.refused_connections.load(Ordering::Relaxed),
+            bad_streams: self.bad_streams.load(Ordering::Relaxed),
+            duplicate_nodes: self.duplicate_nodes.load(Ordering::Relaxed),
+        }
     }
 }
 

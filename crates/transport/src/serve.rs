@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
 use crate::dial;
-use crate::frames::{FrameReceiver, FrameSender};
+use crate::frames::{FrameReceiver, FrameSender, halves};
 use crate::shared::Shared;
 use crate::tls;
 use crate::wire::{self, ConnectionKind, Head, MAX_HEAD_BYTES, close, reset};
@@ -149,8 +149,8 @@ async fn serve(shared: Arc<Shared>, accepted: Accepted) {
     let bytes = Arc::new(Semaphore::new(shared.limits.calls_in_flight_bytes));
     tracing::debug!(%peer, ?kind, address = %connection.remote_address(), "accepted a connection");
     while let Ok(place) = places.clone().acquire_owned().await {
-        let (send, receive) = match connection.accept_bi().await {
-            Ok(stream) => stream,
+        let quic = match connection.accept_bi().await {
+            Ok(quic) => quic,
             Err(error) => {
                 tracing::debug!(%peer, ?kind, %error, "a peer's connection ended");
                 break;
@@ -166,7 +166,7 @@ async fn serve(shared: Arc<Shared>, accepted: Accepted) {
         shared.spawn(async move {
             tokio::select! {
                 () = kill.cancelled() => {}
-                () = stream.run(send, receive) => {}
+                () = stream.run(quic) => {}
             }
             drop(place);
         });
@@ -183,16 +183,16 @@ struct Stream {
 }
 
 impl Stream {
-    async fn run(self, send: SendStream, receive: RecvStream) {
-        let limits = &self.shared.limits;
-        let mut answers = FrameSender::new(self.peer, send, limits.frame_bytes);
-        let mut requests = FrameReceiver::new(
+    async fn run(self, quic: (SendStream, RecvStream)) {
+        let (limits, rejections) = (&self.shared.limits, &self.shared.rejections);
+        let (mut answers, mut requests) = halves(
             self.peer,
             self.address,
-            receive,
-            MAX_HEAD_BYTES,
-            self.shared.rejections.clone(),
+            quic,
+            limits.frame_bytes,
+            rejections,
         );
+        requests.set_limit(MAX_HEAD_BYTES);
         let head = timeout(self.shared.timing.connect, requests.next()).await;
         let Ok(Ok(Some(head))) = head else {
             // Nothing arrived in time, the connection is lost, or the length is too large, which

@@ -9,44 +9,32 @@ use serde::{Deserialize, Serialize};
 pub struct Service(pub u8);
 
 /// The order in which messages are sent if the network is slow. The first variant is the most
-/// urgent.
+/// urgent. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "u8", from = "u8")]
 pub enum Urgency {
     /// Elections. A shard without a leader cannot do anything else.
-    Vote,
+    Vote = 0,
     /// A late heartbeat would start an election.
-    Heartbeat,
+    Heartbeat = 1,
     /// Replication. Each proposal waits for it.
-    Append,
+    Append = 2,
     /// Ordinary requests.
-    Call,
+    Call = 3,
     /// Snapshots and other large transfers. They use a separate connection, because the streams of
     /// one connection share its congestion and flow control.
-    Bulk,
+    Bulk = 4,
 }
 
 impl Urgency {
     pub(crate) const fn priority(self) -> i32 {
-        match self {
-            Self::Vote => 4,
-            Self::Heartbeat => 3,
-            Self::Append => 2,
-            Self::Call => 1,
-            Self::Bulk => 0,
-        }
+        Self::Bulk as i32 - self as i32
     }
 }
 
 impl From<Urgency> for u8 {
     fn from(urgency: Urgency) -> Self {
-        match urgency {
-            Urgency::Vote => 0,
-            Urgency::Heartbeat => 1,
-            Urgency::Append => 2,
-            Urgency::Call => 3,
-            Urgency::Bulk => 4,
-        }
+        urgency as Self
     }
 }
 

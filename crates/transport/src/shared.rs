@@ -185,11 +185,7 @@ impl Shared {
     pub(crate) fn address_of(&self, peer: &Peer) -> String {
         match self.routes.get(&peer.id) {
             Some(route) => route.clone(),
-            None => peer
-                .address
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clone(),
+            None => peer.address(),
         }
     }
 
@@ -212,7 +208,7 @@ impl Shared {
         }
         // The one at the member's address stays. Otherwise they would close each other's connections without end.
         if processes.twins.contains(&incarnation)
-            && peer.process().is_some_and(|it| it != incarnation)
+            && peer.main().is_some_and(|it| it.incarnation != incarnation)
         {
             return Err(format!(
                 "another process runs as node {id}, at {}; stop one of them",

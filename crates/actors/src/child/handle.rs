@@ -8,7 +8,7 @@ use actix::{Actor, Context, Handler, Message};
 use tokio::sync::{oneshot, watch};
 
 use super::message::{Ask, Tell};
-use super::state::{Child, Fate, Phase};
+use super::state::{AnyChild, Child, Phase};
 use crate::error::{EndReason, SendError};
 use crate::key::ChildKey;
 
@@ -25,7 +25,7 @@ impl<A: Actor<Context = Context<A>>> ChildRef<A> {
 
     #[must_use]
     pub fn key(&self) -> &ChildKey {
-        self.child.key()
+        self.child.child_key()
     }
 
     /// Queues a message without waiting for a reply. If the incarnation crashes before it takes the
@@ -109,18 +109,18 @@ async fn why_no_reply<A: Actor<Context = Context<A>>>(
     child: &Child<A>,
     incarnation: u64,
 ) -> SendError {
-    if let Fate::Known(error) = child.fate(incarnation) {
+    if let Some(error) = child.fate(incarnation) {
         return error;
     }
     let mut phases = child.subscribe();
     loop {
         phases.mark_unchanged();
-        if let Fate::Known(error) = child.fate(incarnation) {
+        if let Some(error) = child.fate(incarnation) {
             return error;
         }
         if phases.changed().await.is_err() {
             return SendError::Restarting {
-                key: child.key().clone(),
+                key: child.child_key().clone(),
             };
         }
     }

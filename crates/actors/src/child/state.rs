@@ -95,13 +95,6 @@ pub(crate) struct Child<A: Actor<Context = Context<A>>> {
     state: Mutex<State<A>>,
 }
 
-/// Why a reply channel was closed.
-pub(super) enum Fate {
-    Known(SendError),
-    /// The incarnation is down, and the supervisor has not decided about a restart yet.
-    Undecided,
-}
-
 impl<A: Actor<Context = Context<A>>> Child<A> {
     pub(crate) fn new(spec: ChildSpec<A>) -> Self {
         Self {
@@ -120,10 +113,6 @@ impl<A: Actor<Context = Context<A>>> Child<A> {
                 factory: Some(spec.factory),
             }),
         }
-    }
-
-    pub(super) fn key(&self) -> &ChildKey {
-        &self.key
     }
 
     fn lock(&self) -> MutexGuard<'_, State<A>> {
@@ -178,17 +167,18 @@ impl<A: Actor<Context = Context<A>>> Child<A> {
         envelope
     }
 
-    /// Returns why the reply to a message that was sent to `incarnation` will not come.
-    pub(super) fn fate(&self, incarnation: u64) -> Fate {
+    /// Returns why the reply to a message that was sent to `incarnation` will not come. `None`: the
+    /// incarnation is down, and the supervisor has not decided about a restart yet.
+    pub(super) fn fate(&self, incarnation: u64) -> Option<SendError> {
         let state = self.lock();
         let key = self.key.clone();
-        Fate::Known(match &state.phase {
+        Some(match &state.phase {
             StoredPhase::Gone(reason) => SendError::Gone {
                 key,
                 reason: reason.clone(),
             },
             _ if state.incarnation != incarnation => SendError::Restarting { key },
-            StoredPhase::Down => return Fate::Undecided,
+            StoredPhase::Down => return None,
             StoredPhase::Starting | StoredPhase::Running(_) => SendError::NoReply { key },
         })
     }
@@ -289,7 +279,6 @@ pub(crate) trait AnyChild: Any + Send + Sync {
     fn take_supervisors(&self) -> Vec<Box<dyn OwnedSupervisor>>;
     /// Crashes the incarnation, because one of its supervisors gave up.
     fn escalate(&self, incarnation: u64, reason: Arc<str>);
-    fn into_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync>;
 }
 
 impl<A: Actor<Context = Context<A>>> AnyChild for Child<A> {
@@ -364,9 +353,5 @@ impl<A: Actor<Context = Context<A>>> AnyChild for Child<A> {
         }
         self.control.fetch_or(ESCALATED, Ordering::AcqRel);
         self.wake();
-    }
-
-    fn into_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync> {
-        self
     }
 }

@@ -18,6 +18,7 @@ mod intensity;
 mod task;
 mod watcher;
 
+use std::any::Any;
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -115,6 +116,7 @@ pub enum SupervisorState {
 }
 
 /// Children that the task must start, and the live children by key.
+#[derive(Default)]
 struct Inbox {
     starts: VecDeque<Arc<dyn AnyChild>>,
     closing: bool,
@@ -179,11 +181,7 @@ impl Supervisor {
     fn launch(spawner: &dyn Spawner, options: SupervisorOptions, owner: Option<Owner>) -> Self {
         let shared = Arc::new(Shared {
             options,
-            inbox: Mutex::new(Inbox {
-                starts: VecDeque::new(),
-                closing: false,
-                children: HashMap::new(),
-            }),
+            inbox: Mutex::default(),
             notify: Notify::new(),
             state: watch::Sender::new(SupervisorState::Running),
         });
@@ -243,11 +241,8 @@ impl Supervisor {
         A: Actor<Context = Context<A>>,
     {
         let child = Arc::clone(self.shared().inbox().children.get(key)?);
-        child
-            .into_any()
-            .downcast::<Child<A>>()
-            .ok()
-            .map(ChildRef::new)
+        let child: Arc<dyn Any + Send + Sync> = child;
+        child.downcast::<Child<A>>().ok().map(ChildRef::new)
     }
 
     /// Returns the number of live children.

@@ -5,16 +5,12 @@
 //!
 //! Requests to silent or unreachable nodes do not count, and neither does a slow minority. So a failover is not delayed.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Mutex, time::Duration};
 
 use meson_backoff::Backoff;
 use tokio::time::Instant;
 
-use crate::ids::NodeId;
+use crate::{ids::NodeId, store::lock};
 
 /// The longest pause, before [`Pacer::spread`] is added.
 const LONGEST: Duration = Duration::from_secs(4);
@@ -44,20 +40,16 @@ struct Ballot<'a> {
 impl Drop for Ballot<'_> {
     fn drop(&mut self) {
         if self.is_answered {
-            self.ballots.lock().answered += 1;
+            lock(&self.ballots.0).answered += 1;
         } else if Instant::now() >= self.late_at {
-            self.ballots.lock().late.push(self.to);
+            lock(&self.ballots.0).late.push(self.to);
         }
     }
 }
 
 impl Ballots {
-    fn lock(&self) -> MutexGuard<'_, Results> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn take(&self) -> Results {
-        std::mem::take(&mut *self.lock())
+        std::mem::take(&mut *lock(&self.0))
     }
 
     /// Runs a request with the time limit `within`, and counts its result.

@@ -63,38 +63,16 @@ const NOTICE_DELAY: Duration = Duration::from_millis(2);
 /// Creates clients for the other replicas of a shard.
 #[derive(Clone)]
 pub(super) struct Peers {
-    shard: ShardId,
-    network: Arc<dyn Network>,
-    traffic: Arc<Traffic>,
-    turns: Arc<Turns>,
-    progress: Arc<ReplicaProgress>,
+    pub(super) shard: ShardId,
+    pub(super) network: Arc<dyn Network>,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) turns: Arc<Turns>,
+    pub(super) progress: Arc<ReplicaProgress>,
     pub(super) ballots: Arc<Ballots>,
     pub(super) guard: Arc<ForkGuard>,
 }
 
 impl Peers {
-    pub(super) fn new(
-        shard: ShardId,
-        network: Arc<dyn Network>,
-        traffic: Arc<Traffic>,
-        guard: ForkGuard,
-        turns: Arc<Turns>,
-    ) -> Self {
-        Self {
-            shard,
-            network,
-            traffic,
-            turns,
-            progress: Arc::default(),
-            ballots: Arc::default(),
-            guard: Arc::new(guard),
-        }
-    }
-
-    pub(super) fn progress(&self) -> Arc<ReplicaProgress> {
-        Arc::clone(&self.progress)
-    }
-
     /// Asks a replica to rest. Returns whether it does.
     pub(super) async fn invite(
         &self,
@@ -110,15 +88,9 @@ impl Peers {
 
     fn client(&self, target: NodeId, member: &Member) -> Peer {
         Peer {
-            shard: self.shard,
+            peers: self.clone(),
             target,
             folder: member.folder,
-            network: Arc::clone(&self.network),
-            traffic: Arc::clone(&self.traffic),
-            turns: Arc::clone(&self.turns),
-            progress: Arc::clone(&self.progress),
-            ballots: Arc::clone(&self.ballots),
-            guard: Arc::clone(&self.guard),
         }
     }
 }
@@ -134,15 +106,9 @@ impl RaftNetworkFactory<Types> for Peers {
 /// A client for the replica of a shard on another node.
 #[derive(Clone)]
 pub(super) struct Peer {
-    shard: ShardId,
+    peers: Peers,
     target: NodeId,
     folder: FolderId,
-    network: Arc<dyn Network>,
-    traffic: Arc<Traffic>,
-    turns: Arc<Turns>,
-    progress: Arc<ReplicaProgress>,
-    ballots: Arc<Ballots>,
-    guard: Arc<ForkGuard>,
 }
 
 impl Peer {
@@ -151,14 +117,11 @@ impl Peer {
         request: &Request,
         option: &RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let inquiry = self.guard.inquire(self.target).map_err(invalid_answer)?;
+        let Peers { guard, ballots, .. } = &self.peers;
+        let inquiry = guard.inquire(self.target).map_err(invalid_answer)?;
         let call = self.call_plain::<VoteAnswer>(request, option);
-        let answer = self
-            .ballots
-            .count(self.target, option.hard_ttl(), call)
-            .await?;
-        let verdict = self
-            .guard
+        let answer = ballots.count(self.target, option.hard_ttl(), call).await?;
+        let verdict = guard
             .judge_voter(inquiry, answer.report)
             .map_err(invalid_answer)?;
         if let Verdict::Forked(notice) = verdict {
@@ -169,8 +132,9 @@ impl Peer {
 
     /// Fails unless this leader has all commits of the replica.
     async fn check_history(&self) -> Result<(), RPCError<Types>> {
-        let inquiry = self.guard.inquire(self.target).map_err(invalid_answer)?;
-        if self.guard.is_settled(inquiry) {
+        let guard = &self.peers.guard;
+        let inquiry = guard.inquire(self.target).map_err(invalid_answer)?;
+        if guard.is_settled(inquiry) {
             return Ok(());
         }
         let option = RPCOption::new(REPORT_TIMEOUT);
@@ -179,9 +143,8 @@ impl Peer {
             Err(reason) if reason.starts_with(UNREADABLE) => None,
             answer => Some(answer.map_err(invalid_answer)?),
         };
-        let verdict = self
-            .guard
-            .judge_follower(inquiry, report, self.progress.followed())
+        let verdict = guard
+            .judge_follower(inquiry, report, self.peers.progress.followed())
             .map_err(invalid_answer)?;
         match verdict {
             Verdict::Proceed => Ok(()),
@@ -204,19 +167,9 @@ impl Peer {
     ) -> std::io::Result<ChunkAnswer> {
         let failed = |error: RPCError<Types>| std::io::Error::other(error.to_string());
         self.check_history().await.map_err(failed)?;
-        chunk.history = chunk.last.then(|| self.guard.history.whole());
+        chunk.history = chunk.last.then(|| self.peers.guard.history.whole());
         let request = Request::Snapshot(chunk);
         self.call_plain(&request, option).await.map_err(failed)
-    }
-
-    /// Sends a request, and converts the answer to openraft's type.
-    async fn call<T: Recorded>(
-        &self,
-        request: &Request,
-        option: &RPCOption,
-    ) -> Result<T, RPCError<Types>> {
-        let answer = self.call_plain(request, option).await?;
-        T::restore(answer).map_err(|reason| self.unreachable(&std::io::Error::other(reason)))
     }
 
     async fn call_plain<T: DeserializeOwned>(
@@ -234,30 +187,30 @@ impl Peer {
         request: &Request,
         option: &RPCOption,
     ) -> Result<Answer<T>, RPCError<Types>> {
-        let mut body = encode_plain(request).map_err(|error| self.unreachable(&error))?;
+        let mut body = encode_plain(request).map_err(|error| unreachable(&error))?;
         if let Some(address) = address::of(self.folder) {
             body = [address, body].concat();
         }
-        self.traffic.sent(request.kind(), body.len());
+        self.peers.traffic.sent(request.kind(), body.len());
         let answered = request.answer_kind();
         let request = PeerRequest {
-            shard: self.shard,
+            shard: self.peers.shard,
             urgency: request.urgency(),
             body: Bytes::from(body),
         };
-        let call = self.network.call(self.target, request);
+        let call = self.peers.network.call(self.target, request);
         let answer = match tokio::time::timeout(option.hard_ttl(), call).await {
             Ok(answer) => answer.map_err(network_error)?,
-            Err(elapsed) => return Err(self.unreachable(&elapsed)),
+            Err(elapsed) => return Err(unreachable(&elapsed)),
         };
-        self.traffic.received(answered, answer.len());
-        decode_plain::<Answer<T>>(&answer).map_err(|error| self.unreachable(&error))
+        self.peers.traffic.received(answered, answer.len());
+        decode_plain::<Answer<T>>(&answer).map_err(|error| unreachable(&error))
     }
 
     /// Requests that a replica stops because it has lost acknowledged entries. Returns an error for
     /// openraft, which must not get the replica's answer: Raft has no rule for this case.
     async fn stop_replica(&self, acknowledged: LogId) -> RPCError<Types> {
-        let (shard, index) = (self.shard, acknowledged.index);
+        let (shard, index) = (self.peers.shard, acknowledged.index);
         tracing::error!(node = %self.target, %shard, index, "the node has lost log entries that it had acknowledged, and must leave service");
         let (request, option) = (
             Request::Lost(acknowledged.record()),
@@ -266,21 +219,19 @@ impl Peer {
         if let Err(error) = self.call_plain::<()>(&request, &option).await {
             tracing::debug!(node = %self.target, %shard, %error, "the node did not answer");
         }
-        self.unreachable(&std::io::Error::other(
-            "it has lost log entries that it had acknowledged",
-        ))
+        invalid_answer("it has lost log entries that it had acknowledged")
     }
+}
 
-    /// Returns an error after which openraft pauses before it retries.
-    fn unreachable<E: std::error::Error + 'static>(&self, error: &E) -> RPCError<Types> {
-        RPCError::Unreachable(Unreachable::new(error))
-    }
+/// Returns an error after which openraft pauses before it retries.
+fn unreachable<E: std::error::Error + 'static>(error: &E) -> RPCError<Types> {
+    RPCError::Unreachable(Unreachable::new(error))
 }
 
 /// Converts an error for openraft. It pauses before a retry only after `Unreachable`.
 fn network_error(error: NetworkError) -> RPCError<Types> {
     match error {
-        error @ NetworkError::Unreachable { .. } => RPCError::Unreachable(Unreachable::new(&error)),
+        error @ NetworkError::Unreachable { .. } => unreachable(&error),
         error @ NetworkError::Interrupted { .. } => {
             RPCError::Network(openraft::errors::NetworkError::new(&error))
         }
@@ -353,18 +304,20 @@ fn answers(
             Ok(None) => return None,
             Err(error) => return Some((Err(network_error(error)), None)),
         };
-        peer.traffic.received(MessageKind::Answer, answer.len());
+        peer.peers
+            .traffic
+            .received(MessageKind::Answer, answer.len());
         let answer = decode_plain::<Answer<record::Streamed>>(&answer)
             .map(|answer| answer.and_then(AppendResult::<Types>::restore));
         match answer {
             Ok(Ok(Ok(flushed))) => {
                 if let Some(flushed) = &flushed {
-                    reached!("acknowledged", peer.shard, flushed.index);
+                    reached!("acknowledged", peer.peers.shard, flushed.index);
                 }
                 Some((Ok(Ok(flushed)), Some((source, sender, peer))))
             }
             // A refused append ends the stream on both sides.
-            Ok(Ok(refused)) => match peer.progress.acknowledged_by(peer.target.get()) {
+            Ok(Ok(refused)) => match peer.peers.progress.acknowledged_by(peer.target.get()) {
                 Some(acknowledged) if proves_loss(&refused, acknowledged) => {
                     Some((Err(peer.stop_replica(acknowledged).await), None))
                 }
@@ -377,7 +330,7 @@ fn answers(
 }
 
 fn invalid_answer(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> RPCError<Types> {
-    RPCError::Unreachable(Unreachable::new(&std::io::Error::other(reason)))
+    unreachable(&std::io::Error::other(reason))
 }
 
 impl RaftNetworkV2<Types> for Peer {
@@ -397,7 +350,7 @@ impl RaftNetworkV2<Types> for Peer {
         Box::pin(async move {
             // Only the stream of a heartbeat has a known length.
             let is_heartbeat = input.size_hint() == (1, Some(1));
-            let open = self.network.open(self.target, self.shard);
+            let open = self.peers.network.open(self.target, self.peers.shard);
             let deadline = Instant::now() + option.hard_ttl();
             let FrameStream { mut sink, source } = match timeout_at(deadline, open).await {
                 Ok(Ok(opened)) => opened,
@@ -406,7 +359,7 @@ impl RaftNetworkV2<Types> for Peer {
                     sleep_until(deadline).await;
                     return Err(network_error(error));
                 }
-                Err(elapsed) => return Err(self.unreachable(&elapsed)),
+                Err(elapsed) => return Err(unreachable(&elapsed)),
             };
             if let Some(address) = address::of(self.folder) {
                 let sent = sink.send(Urgency::Vote, address.into()).await;
@@ -421,10 +374,10 @@ impl RaftNetworkV2<Types> for Peer {
                 }
                 let mut sender = JoinSet::new();
                 sender.spawn(send_appends(
-                    peer.shard,
+                    peer.peers.shard,
                     input,
                     sink,
-                    Arc::clone(&peer.traffic),
+                    Arc::clone(&peer.peers.traffic),
                 ));
                 answers(source, sender, peer).boxed()
             };
@@ -472,8 +425,9 @@ impl RaftNetworkV2<Types> for Peer {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.call(&Request::TransferLeader(req.record()), &option)
-            .await
+        let request = Request::TransferLeader(req.record());
+        let answer: record::Transferred = self.call_plain(&request, &option).await?;
+        TransferLeaderResponse::<Types>::restore(answer).map_err(invalid_answer)
     }
 
     async fn full_snapshot(
@@ -484,24 +438,25 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let (peer, node) = (&*self, self.target.get());
-        self.progress.set_snapshot(node, snapshot.meta.last_log_id);
+        let progress = &peer.peers.progress;
+        progress.set_snapshot(node, snapshot.meta.last_log_id);
         let transfer = Transfer {
-            shard: self.shard,
+            shard: self.peers.shard,
             to: self.target,
             vote,
             meta: snapshot.meta,
-            turns: &self.turns,
+            turns: &self.peers.turns,
         };
         let option = &option;
         let send = transfer.run(snapshot.snapshot, |chunk| async move {
             let answer = peer.send_chunk(chunk, option).await;
-            answer.inspect(|_| peer.progress.note_answered_chunk(node))
+            answer.inspect(|_| progress.note_answered_chunk(node))
         });
         let sent = tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = send => sent.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error))),
         };
-        sent.inspect_err(|_| self.progress.set_snapshot(node, None))
+        sent.inspect_err(|_| progress.set_snapshot(node, None))
     }
 }
 

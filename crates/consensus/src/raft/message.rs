@@ -85,16 +85,10 @@ pub(super) type Answer<T> = Result<T, String>;
 
 impl Request {
     pub(super) fn urgency(&self) -> Urgency {
-        match self {
-            Self::Append(_) => Urgency::Append,
-            Self::Vote(_)
-            | Self::PreVote(_)
-            | Self::TransferLeader(_)
-            | Self::Lost(_)
-            | Self::Report
-            | Self::Fork(_)
-            | Self::Rest(_) => Urgency::Vote,
-            Self::Snapshot(_) => Urgency::Snapshot,
+        match self.kind() {
+            MessageKind::Append | MessageKind::Heartbeat | MessageKind::Answer => Urgency::Append,
+            MessageKind::Vote => Urgency::Vote,
+            MessageKind::Snapshot => Urgency::Snapshot,
         }
     }
 

@@ -40,6 +40,7 @@ pub(crate) use self::{
     server::{serve, serve_stream},
 };
 use crate::{
+    errors::{ProposeError, ReadError},
     failure::FailureReport,
     ids::{LogIndex, NodeId, ShardId, Term},
     members::{MembershipError, StartMode},
@@ -56,72 +57,54 @@ const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) type ShardRaft = Raft<Types, StateStore>;
 
-/// Why an entry was not written, or may not have been written.
-#[derive(Debug)]
-pub(crate) enum WriteError {
-    /// The leader has lost contact with its majority, perhaps only for a moment. The entry was not
-    /// appended.
-    NoQuorum,
-    LeadershipLost {
-        leader: Option<u64>,
-    },
-    Stopped,
-    Failed {
-        reason: String,
-    },
-}
-
 /// Appends an entry, and waits until it is committed and applied.
-pub(crate) async fn write(raft: &ShardRaft, commands: Commands) -> Result<Written, WriteError> {
+///
+/// [`ProposeError::NotLeader`]: the leader has lost contact with its majority, perhaps only for a moment. The entry was not
+/// appended.
+pub(crate) async fn write(raft: &ShardRaft, commands: Commands) -> Result<Written, ProposeError> {
     match raft.client_write(commands).await {
         Ok(response) => Ok(response.data),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))
             if to.reason == ForwardReason::LeaseExpired =>
         {
-            Err(WriteError::NoQuorum)
+            Err(ProposeError::NotLeader { leader: None })
         }
+        // The entry may or may not have been appended before this node was deposed. Both cases
+        // are reported as `Interrupted`.
         Err(RaftError::APIError(
             ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),
-        )) => Err(WriteError::LeadershipLost {
-            leader: to.leader_id,
+        )) => Err(ProposeError::Interrupted {
+            leader: to.leader_id.map(NodeId::new),
         }),
-        Err(RaftError::Fatal(Fatal::Stopped)) => Err(WriteError::Stopped),
-        Err(error) => Err(WriteError::Failed {
+        Err(RaftError::Fatal(Fatal::Stopped)) => Err(ProposeError::Closed),
+        Err(error) => Err(ProposeError::Fatal {
             reason: error.to_string(),
         }),
     }
 }
 
-/// Why a linearizable read is not possible.
-#[derive(Debug)]
-pub(crate) enum ReadBarrierError {
-    NotLeader { leader: Option<u64> },
-    NoQuorum { reason: String },
-    Stopped,
-}
-
 /// Waits until the local state contains everything that was acknowledged before the call.
-pub(crate) async fn read_barrier(raft: &ShardRaft) -> Result<(), ReadBarrierError> {
+pub(crate) async fn read_barrier(raft: &ShardRaft) -> Result<(), ReadError> {
     let linearizer = raft
         .get_read_linearizer(ReadPolicy::ReadIndex)
         .await
         .map_err(|error| match error {
             RaftError::APIError(LinearizableReadError::ForwardToLeader(to)) => {
-                ReadBarrierError::NotLeader {
-                    leader: to.leader_id,
+                ReadError::NotLeader {
+                    leader: to.leader_id.map(NodeId::new),
                 }
             }
             RaftError::APIError(LinearizableReadError::QuorumNotEnough(error)) => {
-                ReadBarrierError::NoQuorum {
+                ReadError::NoQuorum {
                     reason: error.to_string(),
                 }
             }
-            RaftError::Fatal(_) => ReadBarrierError::Stopped,
+            RaftError::Fatal(_) => ReadError::Closed,
         })?;
     linearizer
         .await_ready(raft)
         .await
-        .map_err(|_| ReadBarrierError::Stopped)?;
+        .map_err(|_| ReadError::Closed)?;
     Ok(())
 }
 
@@ -155,14 +138,16 @@ pub(crate) async fn start(
         log.downgrade(),
         state.history(),
     );
-    let peers = Peers::new(
+    let progress = Arc::new(ReplicaProgress::default());
+    let peers = Peers {
         shard,
-        Arc::clone(&options.network),
-        Arc::clone(traffic),
-        guard,
-        state.turns(),
-    );
-    let progress = peers.progress();
+        network: Arc::clone(&options.network),
+        traffic: Arc::clone(traffic),
+        turns: state.turns(),
+        progress: Arc::clone(&progress),
+        ballots: Arc::default(),
+        guard: Arc::new(guard),
+    };
     let raft = Raft::new(node, config, peers.clone(), log, state)
         .await
         .map_err(|error| error.to_string())?;

@@ -38,7 +38,7 @@ use tokio::{
 };
 
 use super::{
-    ReadBarrierError, ShardRaft,
+    ShardRaft,
     campaign::{Election, Pacer},
     client::Peers,
     forks::ForkGuard,
@@ -48,6 +48,7 @@ use super::{
     term_of,
 };
 use crate::{
+    errors::ReadError,
     ids::{FolderId, NodeId},
     members::Members,
     network::Network,
@@ -158,11 +159,11 @@ impl Rest {
     }
 
     /// Waits until the local state contains everything that was acknowledged before the call.
-    pub(crate) async fn read_barrier(&self) -> Result<(), ReadBarrierError> {
+    pub(crate) async fn read_barrier(&self) -> Result<(), ReadError> {
         self.end();
         // The barrier sends heartbeats, and followers that receive them would not elect another leader.
         if self.cut_off.load(SeqCst) {
-            return Err(ReadBarrierError::NoQuorum {
+            return Err(ReadError::NoQuorum {
                 reason: "nothing arrives from most voters".to_owned(),
             });
         }

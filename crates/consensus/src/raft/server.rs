@@ -106,10 +106,7 @@ pub(crate) async fn serve_stream(
             .ok()
             .and_then(|it| it.as_ref().ok()?.as_ref());
         let flushed = flushed.map(|id| id.index);
-        let answer: Answer<record::Streamed> = result
-            .map(|result| result.record())
-            .map_err(|error| error.to_string());
-        let frame = match encode_plain(&answer) {
+        let frame = match reply(result) {
             Ok(frame) => frame,
             Err(error) => {
                 tracing::error!(%error, "cannot encode an answer to another node");

@@ -15,7 +15,7 @@ use super::{
     StateSnapshot, Store, StoreError,
     history::History,
     install::write_records,
-    keys,
+    is_new, keys,
     keys::AppliedMark,
     snapshot::{self, SnapshotFile},
     state::log_id,
@@ -65,7 +65,7 @@ pub(crate) fn restore(
     options: &Options,
     backups: &BTreeMap<ShardId, Vec<PathBuf>>,
 ) -> Result<(), OpenError> {
-    if !Store::is_new(root) {
+    if !is_new(root) {
         return Err(OpenError::Options {
             reason: format!("{} has data already", root.display()),
         });

@@ -1,13 +1,11 @@
 //! The last changes of a shard, for readers that follow its state.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Mutex};
 
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use super::lock;
 use crate::ids::LogIndex;
 
 /// Number of changes that are kept for each shard.
@@ -53,10 +51,6 @@ impl RecentChanges {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds changes before they become visible. So a reader of the state never misses one. Returns
     /// whether there are any.
     pub(super) fn add<'k>(&self, position: u64, keys: impl Iterator<Item = &'k Vec<u8>>) -> bool {
@@ -64,7 +58,7 @@ impl RecentChanges {
         if keys.peek().is_none() {
             return false;
         }
-        let mut known = self.known();
+        let mut known = lock(&self.known);
         for key in keys {
             if known.changes.len() == KEPT
                 && let Some((oldest, _)) = known.changes.pop_front()
@@ -84,7 +78,7 @@ impl RecentChanges {
 
     /// Forgets all changes, because a snapshot replaces the state.
     pub(super) fn restart(&self, position: u64) {
-        *self.known() = Known {
+        *lock(&self.known) = Known {
             complete_after: position,
             changes: VecDeque::new(),
         };
@@ -95,7 +89,7 @@ impl RecentChanges {
     /// some of the changes are not known any more.
     #[must_use]
     pub fn between(&self, after: LogIndex, until: LogIndex, limit: usize) -> Option<ChangedKeys> {
-        let known = self.known();
+        let known = lock(&self.known);
         if after.get() < known.complete_after || after > until {
             return None;
         }

@@ -87,21 +87,15 @@ impl Converted {
             .map_err(|error| OpenError::io(root, "copy the database", error))?;
         let store = Store::open(&work.0, options).map_err(|error| work.hide(root, error))?;
         let store = Arc::new(store);
-        let damaged = |error: StoreError| OpenError::Damaged {
-            dir: root.to_owned(),
-            reason: error.to_string(),
-        };
+        let damaged = |error: StoreError| OpenError::damaged(root, error);
         let all = (0..options.shards).map(ShardId::new);
         let votes = all
             .clone()
-            .map(|shard| store.get_meta(&keys::meta(shard, keys::Meta::Vote)));
+            .map(|shard| store.get_meta(shard, keys::Meta::Vote));
         // Without a vote, the format is unknown. A node stores its first one moments after its first start.
         let Some(vote) = votes.filter_map(Result::transpose).next() else {
-            return Err(OpenError::Damaged {
-                dir: root.to_owned(),
-                reason: "no shard has a vote; if this node never had data, delete the directory"
-                    .to_owned(),
-            });
+            let reason = "no shard has a vote; if this node never had data, delete the directory";
+            return Err(OpenError::damaged(root, reason));
         };
         if !conversion.recognizes(&vote.map_err(damaged)?) {
             return dir::mark_readable(&original)
@@ -230,8 +224,7 @@ fn convert_shard(
     store.commit_now(batch, action)?;
 
     let first = applied.map_or(0, |(_, index)| index + 1);
-    let rest = keys::log(shard, first)..=keys::log(shard, u64::MAX);
-    for (index, item) in (first..).zip(store.log.range(rest)) {
+    for (index, item) in (first..).zip(store.log_from(shard, first)) {
         let failed = |cause: String| {
             StoreError::new(format!("convert entry {index} of shard {shard}"), cause)
         };
@@ -326,10 +319,7 @@ impl WorkFolder {
         let original =
             |text: String| text.replace(&self.0.display().to_string(), &root.display().to_string());
         match error {
-            OpenError::Damaged { reason, .. } => {
-                let reason = original(reason);
-                OpenError::Damaged { dir, reason }
-            }
+            OpenError::Damaged { reason, .. } => OpenError::damaged(root, original(reason)),
             OpenError::Unfit { reason, .. } => OpenError::Unfit { dir, reason },
             OpenError::Io { action, source, .. } => OpenError::io(root, action, source),
             other => other,

@@ -67,7 +67,7 @@ struct Format {
 }
 
 /// Returns whether the directory contains no node yet.
-pub(super) fn is_new(dir: &Path) -> bool {
+pub(crate) fn is_new(dir: &Path) -> bool {
     !node_folder(dir).exists()
 }
 
@@ -138,10 +138,8 @@ pub(super) fn check_parts(dir: &Path, node: &Path) -> Result<(), OpenError> {
         (&version, version.is_file()),
     ] {
         if !is_there {
-            return Err(OpenError::Damaged {
-                dir: dir.to_owned(),
-                reason: format!("{} is missing", part.display()),
-            });
+            let reason = format!("{} is missing", part.display());
+            return Err(OpenError::damaged(dir, reason));
         }
     }
     // The database would start without the writes that were in it.
@@ -149,10 +147,8 @@ pub(super) fn check_parts(dir: &Path, node: &Path) -> Result<(), OpenError> {
         .map_err(io("look for the journal"))?
         .is_empty()
     {
-        return Err(OpenError::Damaged {
-            dir: dir.to_owned(),
-            reason: format!("{} has no journal (*.jnl)", database.display()),
-        });
+        let reason = format!("{} has no journal (*.jnl)", database.display());
+        return Err(OpenError::damaged(dir, reason));
     }
     Ok(())
 }
@@ -257,10 +253,7 @@ fn create(dir: &Path, node: &Path, options: &Options) -> Result<(), OpenError> {
 
 /// Checks that the directory belongs to this node, and reads its identity.
 pub(super) fn check(dir: &Path, node: &Path, options: &Options) -> Result<Identity, OpenError> {
-    let damaged = |reason: String| OpenError::Damaged {
-        dir: dir.to_owned(),
-        reason,
-    };
+    let damaged = |reason: String| OpenError::damaged(dir, reason);
     let text = fs::read(node.join("identity")).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => damaged("node/identity is missing".to_owned()),
         _ => OpenError::read(dir, "read the identity", error),

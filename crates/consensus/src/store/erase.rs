@@ -26,10 +26,7 @@ pub(super) fn erase(store: &Arc<Store>, shard: ShardId, last: LogId) -> Result<(
     snapshot::delete_files(&store.snapshots, shard)
         .map_err(|error| StoreError::new(action, error))?;
     let mut batch = store.batch();
-    for item in store
-        .log
-        .range(keys::log(shard, 0)..=keys::log(shard, u64::MAX))
-    {
+    for item in store.log_from(shard, 0) {
         let key = item
             .key()
             .map_err(|error| store.damage.convert(action, error))?;

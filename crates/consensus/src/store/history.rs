@@ -104,7 +104,7 @@ impl History {
         shard: ShardId,
         applied: Option<(u64, u64)>,
     ) -> Result<Self, StoreError> {
-        let stored = store.get_meta(&keys::meta(shard, keys::Meta::History))?;
+        let stored = store.get_meta(shard, keys::Meta::History)?;
         let stored = stored
             .map(|bytes| decode_plain::<Self>(&bytes))
             .transpose()

@@ -285,28 +285,8 @@ fn try_read_batch(input: &mut impl Read) -> io::Result<Option<Batch>> {
         match tag {
             ITEM => {
                 let head: [u8; 20] = bytes(input)?;
-                let [
-                    _kind,
-                    _compression,
-                    _,
-                    _,
-                    _,
-                    _,
-                    _,
-                    _,
-                    _,
-                    _,
-                    k0,
-                    k1,
-                    _,
-                    _,
-                    _,
-                    _,
-                    s0,
-                    s1,
-                    s2,
-                    s3,
-                ] = head;
+                // It ends with `key_bytes`, `value_bytes` and `stored_bytes`.
+                let [.., k0, k1, _, _, _, _, s0, s1, s2, s3] = head;
                 let key = u16::from_le_bytes([k0, k1]);
                 let stored = u32::from_le_bytes([s0, s1, s2, s3]);
                 sum.update(&[tag]);

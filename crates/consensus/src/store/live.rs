@@ -4,12 +4,12 @@
 //! marks. So the scan of an index with few keys and millions of past ones takes seconds.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 
 use super::machine::Overlay;
-use super::{StateSnapshot, StoreError};
+use super::{StateSnapshot, StoreError, lock};
 
 pub(crate) struct LiveKeys {
     prefixes: &'static [&'static [u8]],
@@ -32,14 +32,14 @@ impl LiveKeys {
             .flat_map(|prefix| state.scan(prefix, None));
         let found = records.map(|record| record.map(|(key, _)| key));
         let found = found.collect::<Result<_, _>>()?;
-        *self.lock() = found;
+        *lock(&self.keys) = found;
         Ok(())
     }
 
     /// Adds the new keys of a batch. Returns the deleted ones, to [`remove`](Self::remove) them after the batch is
     /// written. So no key of the database is missing at any time.
     pub(super) fn add(&self, writes: &Overlay) -> Vec<Vec<u8>> {
-        let (mut keys, mut deleted) = (self.lock(), Vec::new());
+        let (mut keys, mut deleted) = (lock(&self.keys), Vec::new());
         for (key, value) in writes.iter().filter(|(key, _)| self.covers(key)) {
             match value {
                 Some(_) => drop(keys.insert(Bytes::copy_from_slice(key))),
@@ -50,7 +50,7 @@ impl LiveKeys {
     }
 
     pub(super) fn remove(&self, deleted: &[Vec<u8>]) {
-        let mut keys = self.lock();
+        let mut keys = lock(&self.keys);
         for key in deleted {
             keys.remove(&key[..]);
         }
@@ -64,14 +64,10 @@ impl LiveKeys {
     /// Returns the first key with this prefix, from the key `from` on.
     pub(crate) fn first(&self, prefix: &[u8], from: &[u8]) -> Option<Bytes> {
         use std::ops::Bound::{Included, Unbounded};
-        let keys = self.lock();
+        let keys = lock(&self.keys);
         let first = keys
             .range::<[u8], _>((Included(from.max(prefix)), Unbounded))
             .next();
         first.filter(|key| key.starts_with(prefix)).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Bytes>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -105,22 +105,9 @@ impl LogStore {
         writer: WriterHandle,
         cache_bytes: usize,
     ) -> Result<Self, StoreError> {
-        let read = |kind| store.get_meta(&keys::meta(shard, kind));
-        let damaged = |what: &'static str| {
-            move |error| StoreError::new(format!("read the {what} of shard {shard}"), error)
-        };
-        let vote = read(keys::Meta::Vote)?
-            .map(|bytes| decode(&bytes))
-            .transpose()
-            .map_err(damaged("vote"))?;
-        let purged: Option<LogId> = read(keys::Meta::Purged)?
-            .map(|bytes| decode(&bytes))
-            .transpose()
-            .map_err(damaged("purge mark"))?;
-        let erased = read(keys::Meta::Erased)?
-            .map(|bytes| decode(&bytes))
-            .transpose()
-            .map_err(damaged("erase mark"))?;
+        let vote = store.read_meta(shard, keys::Meta::Vote, "vote")?;
+        let purged = store.read_meta(shard, keys::Meta::Purged, "purge mark")?;
+        let erased = store.read_meta(shard, keys::Meta::Erased, "erase mark")?;
         let tail = scan(shard, store, purged)?;
         Ok(Self {
             shared: Arc::new(Shared {
@@ -204,10 +191,7 @@ fn scan(shard: ShardId, store: &Store, purged: Option<LogId>) -> Result<Tail, St
     };
     let mut leftovers = store.batch();
     let mut last = None;
-    for item in store
-        .log
-        .range(keys::log(shard, 0)..=keys::log(shard, u64::MAX))
-    {
+    for item in store.log_from(shard, 0) {
         let (key, value) = item
             .into_inner()
             .map_err(|error| store.damage.convert(action(), error))?;

@@ -89,7 +89,7 @@ pub use self::changes::{ChangedKeys, RecentChanges};
 pub use self::convert::{Conversion, Converted};
 pub(crate) use self::damage::Damage;
 pub use self::damage::check_directory;
-pub(crate) use self::dir::{add_shards, set_shards};
+pub(crate) use self::dir::{add_shards, is_new, set_shards};
 use self::garbage::Garbage;
 pub(crate) use self::live::LiveKeys;
 pub use self::machine::{CannotApply, MAX_KEY_BYTES, StateMachine, Transaction};
@@ -113,6 +113,7 @@ use crate::{
     ids::{FolderId, ShardId},
     moments::Moment,
     options::Options,
+    raft_types::{decode, record::Recorded},
     status::{Durations, IoStats},
 };
 
@@ -244,10 +245,7 @@ impl Store {
         }
         let refused = |error: journal::Error| match error {
             journal::Error::Io(source) => OpenError::read(root, "check the journal", source),
-            error => OpenError::Damaged {
-                dir: root.to_owned(),
-                reason: error.to_string(),
-            },
+            error => OpenError::damaged(root, error),
         };
         seal::check(&opened.database).map_err(refused)?;
         journal::repair(&opened.database).map_err(refused)?;
@@ -260,10 +258,8 @@ impl Store {
         })?;
         // The database would create it again, without its content.
         if let Some(name) = KEYSPACES.iter().find(|it| !database.keyspace_exists(it)) {
-            return Err(OpenError::Damaged {
-                dir: root.to_owned(),
-                reason: format!("the keyspace {name:?} of the database is missing"),
-            });
+            let reason = format!("the keyspace {name:?} of the database is missing");
+            return Err(OpenError::damaged(root, reason));
         }
         let keyspace =
             |name| open_keyspace(&database, name, options).map_err(at("open a keyspace"));
@@ -314,11 +310,6 @@ impl Store {
         if let Err(error) = dir::mark_unfit(&self.snapshots, reason) {
             tracing::error!(%error, "cannot mark the data directory as unfit");
         }
-    }
-
-    /// Returns whether the directory contains no node yet.
-    pub(crate) fn is_new(root: &Path) -> bool {
-        dir::is_new(root)
     }
 
     /// Returns the size of the tables with the state of all shards.
@@ -384,12 +375,31 @@ impl Store {
         self.closed.subscribe()
     }
 
-    fn get_meta(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    fn get_meta(&self, shard: ShardId, kind: keys::Meta) -> Result<Option<Bytes>, StoreError> {
         let value = self
             .meta
-            .get(key)
+            .get(keys::meta(shard, kind))
             .map_err(|error| self.damage.convert("read a shard's record", error))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    /// Reads and decodes a record of a shard. `what` names the record in an error.
+    fn read_meta<T: Recorded>(
+        &self,
+        shard: ShardId,
+        kind: keys::Meta,
+        what: &str,
+    ) -> Result<Option<T>, StoreError> {
+        let decoded = self.get_meta(shard, kind)?.map(|bytes| decode(&bytes));
+        decoded
+            .transpose()
+            .map_err(|error| StoreError::new(format!("read the {what} of shard {shard}"), error))
+    }
+
+    /// Returns the stored log entries of a shard, from this index on.
+    fn log_from(&self, shard: ShardId, first: u64) -> fjall::Iter {
+        self.log
+            .range(keys::log(shard, first)..=keys::log(shard, u64::MAX))
     }
 
     /// Returns a consistent view of a shard's applied state.

@@ -7,6 +7,7 @@ use openraft::{EntryPayload, storage::RaftStateMachine};
 use super::{
     StateMachine, StateStore, Store,
     backup::begin_log,
+    is_new,
     keys::{self, AppliedMark},
 };
 use crate::{
@@ -38,7 +39,7 @@ impl OfflineReplicas {
         options: &Options,
         machine: Arc<dyn StateMachine>,
     ) -> Result<Self, OpenError> {
-        if Store::is_new(dir) {
+        if is_new(dir) {
             let reason = format!("{} has no data", dir.display());
             return Err(OpenError::Options { reason });
         }
@@ -54,9 +55,7 @@ impl OfflineReplicas {
     /// # Errors
     /// The database cannot be read.
     pub fn log(&self, shard: ShardId) -> io::Result<(ReplicaLog, Members)> {
-        let stored = self
-            .store
-            .get_meta(&keys::meta(shard, keys::Meta::Membership))?;
+        let stored = self.store.get_meta(shard, keys::Meta::Membership)?;
         let stored = stored
             .map(|bytes| decode::<Membership>(&bytes))
             .transpose()
@@ -112,10 +111,7 @@ impl OfflineReplicas {
 
     fn unapplied(&self, shard: ShardId) -> io::Result<Vec<Entry>> {
         let first = self.mark(shard)?.applied.map_or(0, |(_, index)| index + 1);
-        let items = self
-            .store
-            .log
-            .range(keys::log(shard, first)..=keys::log(shard, u64::MAX));
+        let items = self.store.log_from(shard, first);
         let failed = |error| self.store.damage.convert("read the log", error);
         items
             .map(|item| decode(&item.value().map_err(failed)?).map_err(io::Error::other))

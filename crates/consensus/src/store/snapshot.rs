@@ -21,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use lsm_tree::{AbstractTree, Guard};
 
-use super::{StateSnapshot, StoreError, dir::sync_dir, keys};
+use super::{StateSnapshot, StoreError, dir::sync_dir, journal, keys};
 use crate::{
     ids::ShardId,
     moments::Moment,
@@ -249,8 +249,7 @@ pub(super) fn read(
 }
 
 fn read_header(input: &mut impl Read) -> io::Result<SnapshotMeta> {
-    let mut head = [0; 9];
-    input.read_exact(&mut head)?;
+    let head: [u8; 9] = journal::bytes(input)?;
     if &head[..8] != MAGIC {
         return Err(damaged("the first bytes are wrong"));
     }
@@ -268,15 +267,11 @@ fn read_header(input: &mut impl Read) -> io::Result<SnapshotMeta> {
 }
 
 fn read_u32(input: &mut impl Read) -> io::Result<u32> {
-    let mut bytes = [0; 4];
-    input.read_exact(&mut bytes)?;
-    Ok(u32::from_be_bytes(bytes))
+    journal::bytes(input).map(u32::from_be_bytes)
 }
 
 fn read_u64(input: &mut impl Read) -> io::Result<u64> {
-    let mut bytes = [0; 8];
-    input.read_exact(&mut bytes)?;
-    Ok(u64::from_be_bytes(bytes))
+    journal::bytes(input).map(u64::from_be_bytes)
 }
 
 /// Reads bytes. Memory grows with the received data, not with the expected length.

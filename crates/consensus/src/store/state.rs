@@ -31,9 +31,7 @@ use super::{
 use crate::{
     ids::ShardId,
     moments::Moment,
-    raft_types::{
-        Commands, LogId, Membership, Outcome, SnapshotMeta, Types, Written, decode, encode,
-    },
+    raft_types::{Commands, LogId, Membership, Outcome, SnapshotMeta, Types, Written, encode},
 };
 
 /// The maximum size of a group's writes. It matters when a long log is applied after a restart.
@@ -76,19 +74,14 @@ impl StateStore {
         machine: Arc<dyn StateMachine>,
         durable: Option<watch::Receiver<u64>>,
     ) -> Result<Self, StoreError> {
-        let mark = store.get_meta(&keys::meta(shard, keys::Meta::Applied))?;
+        let mark = store.get_meta(shard, keys::Meta::Applied)?;
         let mark = mark
             .as_deref()
             .map(AppliedMark::decode)
             .transpose()?
             .unwrap_or_default();
-        let membership = store.get_meta(&keys::meta(shard, keys::Meta::Membership))?;
-        let membership = membership
-            .map(|bytes| decode(&bytes))
-            .transpose()
-            .map_err(|error| {
-                StoreError::new(format!("read the membership of shard {shard}"), error)
-            })?
+        let membership: Membership = store
+            .read_meta(shard, keys::Meta::Membership, "membership")?
             .unwrap_or_default();
         check(store, &*machine, shard, mark.generation)?;
         delete_other_generations(store, shard, mark.generation)?;
@@ -172,7 +165,7 @@ impl StateStore {
         id: LogId,
         commands: Commands,
         group: &mut Group,
-    ) -> Result<Written, StoreError> {
+    ) -> Result<Vec<Outcome>, StoreError> {
         let base = self.store.state_base(self.shard, self.mark.generation);
         let term = id.leader_id.term;
         let mut outcomes = Vec::with_capacity(commands.0.len());
@@ -199,11 +192,7 @@ impl StateStore {
                 Applied::Rejected(reason) => Outcome::Rejected(reason),
             });
         }
-        Ok(Written {
-            term,
-            index: id.index,
-            outcomes,
-        })
+        Ok(outcomes)
     }
 
     /// Stops the node before a command that it cannot apply. With a release that can, the node
@@ -344,24 +333,21 @@ impl RaftStateMachine<Types> for StateStore {
                 .map_err(|error| self.failed(error))?;
             group.changes_history |= self.history.add(&entry);
             let is_pin = matches!(&entry.payload, EntryPayload::Normal(it) if it.0.is_empty());
-            let written = match entry.payload {
+            let outcomes = match entry.payload {
                 EntryPayload::Normal(commands) => self
                     .apply_commands(id, commands, &mut group)
                     .map_err(|error| self.failed(error))?,
                 EntryPayload::Membership(membership) => {
                     Moment::Members.report();
                     group.membership = Some(Membership::new(Some(id), membership));
-                    Written {
-                        term: id.leader_id.term,
-                        index: id.index,
-                        outcomes: Vec::new(),
-                    }
+                    Vec::new()
                 }
-                EntryPayload::Blank => Written {
-                    term: id.leader_id.term,
-                    index: id.index,
-                    outcomes: Vec::new(),
-                },
+                EntryPayload::Blank => Vec::new(),
+            };
+            let written = Written {
+                term: id.leader_id.term,
+                index: id.index,
+                outcomes,
             };
             group.last = Some(id);
             group

@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::journal;
+
 /// The number of the newest journal file, and its length in bytes.
 pub(super) type Position = (u64, u64);
 
@@ -25,7 +27,7 @@ impl SyncTracker {
         };
         // With its reserve, the length of a new journal would not show how much was written.
         if let Some((newest, _)) = tracker.position() {
-            super::journal::remove_reserve(&database.join(format!("{newest}.jnl")))?;
+            journal::remove_reserve(&database.join(format!("{newest}.jnl")))?;
         }
         if let Some(position) = tracker.position() {
             tracker.record(position);
@@ -35,19 +37,8 @@ impl SyncTracker {
 
     /// Returns the current end of the journal.
     pub(super) fn position(&self) -> Option<Position> {
-        let number = |path: &Path| -> Option<u64> {
-            (path.extension()? == "jnl")
-                .then(|| path.file_stem()?.to_str()?.parse().ok())
-                .flatten()
-        };
-        let newest = fs::read_dir(&self.database)
-            .ok()?
-            .filter_map(|entry| number(&entry.ok()?.path()))
-            .max()?;
-        let bytes = fs::metadata(self.database.join(format!("{newest}.jnl")))
-            .ok()?
-            .len();
-        Some((newest, bytes))
+        let (newest, path) = journal::files(&self.database).ok()?.pop()?;
+        Some((newest, fs::metadata(path).ok()?.len()))
     }
 
     /// Records that the journal is on disk up to a position.
