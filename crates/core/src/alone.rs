@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use crate::definition::{Automation, Definition, Items, Node, NodeKind, PYTHON_PROBE, Step};
+use crate::definition::{Automation, Definition, Items, Node, NodeKind, Step};
 use crate::expression::{Reference, Template};
 use crate::ids::NodeId;
 use crate::suggest::hint;
@@ -149,7 +149,7 @@ fn sources_of(definition: &Definition, name: &str) -> Option<Vec<NodeId>> {
     step.produces.iter().find(|it| it.name == output)?;
     let probe = |need: String| {
         let (id, step) = definition.step_named(need.split_once('.')?.0)?;
-        (step.name.starts_with(PYTHON_PROBE) && references(step).is_empty()).then_some(id)
+        (step.is_probe() && references(step).is_empty()).then_some(id)
     };
     let needs = needs(definition, &step.name).ok()?.into_iter();
     needs.map(probe).chain([Some(id)]).collect()

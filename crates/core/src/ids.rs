@@ -103,10 +103,7 @@ pub struct IterPath(pub Box<[u32]>);
 impl IterPath {
     /// Returns the path of iteration `index` of a loop at this path.
     pub fn child(&self, index: u32) -> Self {
-        let mut path = Vec::with_capacity(self.0.len() + 1);
-        path.extend_from_slice(&self.0);
-        path.push(index);
-        Self(path.into())
+        Self(self.0.iter().copied().chain([index]).collect())
     }
 
     /// Returns the first `depth` levels of this path.
@@ -214,6 +211,18 @@ pub struct TaskId {
 }
 
 impl TaskId {
+    /// Returns the id of the first task of an attempt.
+    #[must_use]
+    pub fn of_attempt(run: &RunId, step: &str, path: &IterPath, attempt: Attempt) -> Self {
+        Self {
+            run: run.clone(),
+            step: step.to_owned(),
+            path: path.clone(),
+            attempt,
+            rank: 0,
+        }
+    }
+
     /// Returns the id of the task with this rank in the same attempt.
     #[must_use]
     pub fn member(&self, rank: u32) -> Self {

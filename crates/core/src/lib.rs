@@ -6,8 +6,8 @@
 //!
 //! Where to look first:
 //!
-//! * [`definition`]: a workflow as data. The workflow language compiles to it. [`validate`] checks
-//!   it.
+//! * [`definition`]: a workflow as data. The workflow language compiles to it. [`complete`] adds
+//!   edges and steps to it, and [`validate`] checks it.
 //! * [`run`]: the state machine of a run: `decide` turns an input into events, `apply` stores them.
 //! * [`automation`]: the state machine for schedules, triggers, signals, limits and notifications.
 //! * [`matching`]: places tasks on agents, and explains why a task waits.
@@ -23,6 +23,7 @@
 //! * [`order`]: which steps wait for which, and the simplest flow with these waits.
 //! * [`owner`]: owners, and what may pass between them.
 //! * [`ids`], [`units`]: types for names, ids, times and sizes. [`text`]: shortens errors, and quotes for a shell.
+//! * [`run_time`]: the time of a run in its zone. [`alias`]: when a run may move an alias.
 //! * [`json`]: stores JSON values in binary messages. [`clock`]: the interface to the wall clock.
 //! * [`version`]: the cluster version, which limits what may be written during an upgrade.
 //!
@@ -33,6 +34,7 @@ pub mod alias;
 pub mod alone;
 pub mod automation;
 pub mod clock;
+pub mod complete;
 pub mod definition;
 pub mod expression;
 pub mod ids;
@@ -44,6 +46,7 @@ pub mod params;
 pub mod residency;
 pub mod resources;
 pub mod run;
+pub mod run_time;
 pub mod schedule;
 pub mod search;
 pub mod sizing;

@@ -41,6 +41,15 @@ impl Owner {
     pub fn key(&self) -> String {
         hex::encode(&Sha256::digest(&self.0)[..16])
     }
+
+    /// Returns the key of its area in a store. The default owner has the empty key, which is that of the common area.
+    pub fn area_key(&self) -> String {
+        if self.is_default() {
+            String::new()
+        } else {
+            self.key()
+        }
+    }
 }
 
 impl From<&str> for Owner {

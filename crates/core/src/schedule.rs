@@ -48,6 +48,13 @@ pub struct Schedule {
     pub jitter: Option<Duration>,
 }
 
+impl Schedule {
+    /// Returns `None` if this release cannot read the times.
+    pub fn timetable(&self) -> Option<Timetable> {
+        Timetable::new(&self.times).ok()
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Times {
@@ -160,6 +167,22 @@ impl Timetable {
     pub fn between(&self, from: Timestamp, to: Timestamp) -> impl Iterator<Item = Timestamp> {
         let first = self.next(Timestamp(from.0.saturating_sub(1)));
         std::iter::successors(first, |last| self.next(*last)).take_while(move |time| *time <= to)
+    }
+
+    /// Returns the seconds by which its zone is ahead of UTC at this time.
+    pub fn utc_offset(&self, time: Timestamp) -> i32 {
+        match self {
+            Self::Cron(_, zone) => at(time, zone).map_or(0, |it| it.offset().seconds()),
+            Self::Every(_) => 0,
+        }
+    }
+
+    /// Estimates the moment that lies `count` nominal times before `time`.
+    pub fn horizon(&self, time: Timestamp, count: usize) -> Timestamp {
+        const SAMPLE: usize = 50;
+        let later = std::iter::successors(Some(time), |last| self.next(*last)).nth(SAMPLE);
+        let span = later.map_or(u64::MAX, |it| it.since(time).0);
+        time.before(Duration(span.saturating_mul(count.div_ceil(SAMPLE) as u64)))
     }
 
     /// Returns the first and the last moment of a time in RFC 3339, or of a date. A date is a day in the zone of

@@ -45,7 +45,9 @@ impl Timestamp {
 
 /// A text that is not a time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid time {0:?}: use a date like 2026-12-23, or a time like 2026-12-23T06:00:00Z")]
+#[error(
+    "invalid time {0:?}: use a date like 2026-12-23, or a time like 2026-12-23T06:00:00Z, from 1970 on"
+)]
 pub struct TimeError(String);
 
 impl FromStr for Timestamp {

@@ -23,6 +23,11 @@ impl ClusterVersion {
     pub const V6: Self = Self(6);
     pub const V7: Self = Self(7);
 
+    /// Definitions in [format 2](crate::definition::FORMAT).
+    pub const TYPED_STEPS: Self = Self::V7;
+    /// The [context](crate::run::Context) of a run, repeats of a day, and the records of versions.
+    pub const DAYS: Self = Self::V7;
+
     /// The lowest version at which this release works. A leader raises its shard to it before any other change.
     ///
     /// The previous release knows it, so a coordinator can go back. No code asks for a feature up to this version.

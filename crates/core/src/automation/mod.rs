@@ -9,7 +9,8 @@
 //! | folder | state | does |
 //! |---|---|---|
 //! | [`workflows`] | registered workflows and their versions | deploys, pauses and deletes |
-//! | [`schedules`] | the progress of a schedule, and backfills | starts runs at their times |
+//! | [`schedules`] | the progress of a schedule, and skipped times | starts runs at their times |
+//! | [`backfills`] | the [`days`] that a request has selected | starts runs for past times |
 //! | [`triggers`] | subscriptions, positions in the [`news`], and causes | starts runs for events |
 //! | [`signals`] | the signals of each name | stores them, and deletes old ones |
 //! | [`limits`] | holders and queue | gives slots in order |
@@ -22,6 +23,8 @@
 //! all subjects, and each of them asks its question or sets its timer again. So a question must be safe to repeat, and
 //! its answer may arrive after the entry has changed.
 
+pub mod backfills;
+pub mod days;
 pub mod limits;
 pub mod news;
 pub mod notifications;
@@ -40,7 +43,11 @@ pub use self::vocabulary::{Answer, Decision, Error, Input, Kind, Question, Reply
 /// The tables of registered workflows, with their schedules and triggers.
 ///
 /// They must agree with each other, but may be older than the rest of a restored cluster: a repeated start gives no second run.
-pub const WORKFLOW_TABLES: [&str; 7] = [
+pub const WORKFLOW_TABLES: [&str; 11] = [
+    backfills::TABLES[0],
+    backfills::TABLES[1],
+    schedules::Skipped::TABLE,
+    workflows::CodeEntry::TABLE,
     workflows::WorkflowEntry::TABLE,
     workflows::VersionEntry::TABLE,
     workflows::DefinitionEntry::TABLE,
@@ -69,6 +76,7 @@ pub fn decide(state: &State<'_>, input: Input) -> Result<Decision, Error> {
 fn wake(d: &mut Draft<'_>, Subject { kind, name }: &Subject) -> Result<(), Error> {
     match kind {
         Kind::Schedule => schedules::advance(d, name, None),
+        Kind::Backfill => backfills::advance(d, name, &Default::default()),
         Kind::News => triggers::follow(d, name),
         Kind::Cause => triggers::examine(d, name),
         Kind::Signals => signals::expire(d, name),
@@ -83,6 +91,7 @@ fn answer(d: &mut Draft<'_>, subject: Subject, answer: Answer) -> Result<(), Err
     let name = &subject.name;
     match answer {
         Answer::ActiveRuns(active) => schedules::advance(d, name, Some(&active)),
+        Answer::EndedRuns(ended) => backfills::advance(d, name, &ended),
         Answer::News(shard, page) => triggers::receive(d, shard, page),
         Answer::Event(facts) => triggers::conclude(d, name, *facts),
         Answer::GoneHolders(gone) => limits::release(d, name, gone),

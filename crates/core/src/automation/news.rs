@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::RunId;
 use crate::owner::{Audience, Owner};
+use crate::run_time::RunTime;
 use crate::units::Timestamp;
 
 /// A change that can start runs or end the wait of a step. It contains no digest, because it must not keep unused data
@@ -25,6 +26,9 @@ pub enum NewsEvent {
         workflow: String,
         /// The name of the final state.
         state: String,
+        /// `None`: the run was created before cluster version 7.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time: Option<RunTime>,
     },
     ArtifactStored {
         name: String,

@@ -8,11 +8,14 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::backfills;
+use super::days::Turn;
 use super::state::{Draft, decode, key};
 use super::workflows::WorkflowEntry;
 use super::{Entry, Error, Kind, Question, Subject};
 use crate::definition::{Definition, ParamType};
 use crate::owner::Owner;
+use crate::run_time::RunTime;
 use crate::trigger::{CAUSE, depth};
 use crate::units::Timestamp;
 
@@ -49,6 +52,8 @@ pub enum Occasion {
     Backfill {
         time: Timestamp,
     },
+    /// Needs cluster version 7.
+    Repeat(Turn, backfills::Options),
     Event {
         /// The name of the cause.
         key: String,
@@ -56,6 +61,9 @@ pub enum Occasion {
         /// Values for the parameters. `None`: the signal or the artifact is deleted.
         #[serde(with = "crate::json")]
         values: Option<BTreeMap<String, Value>>,
+        /// The time of the run after which this one starts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time: Option<RunTime>,
     },
 }
 
@@ -113,6 +121,11 @@ pub struct Receipt {
     sent: Vec<u8>,
 }
 
+/// Returns the workflow with which the name of an entry begins.
+pub fn workflow_of(name: &str) -> &str {
+    name.split('/').next().unwrap_or_default()
+}
+
 /// Adds runs of the current version of a workflow to the outbox.
 pub(super) fn send(
     d: &mut Draft<'_>,
@@ -121,7 +134,7 @@ pub(super) fn send(
     runs: Vec<Start>,
 ) -> Result<(), Error> {
     let starts = Starts {
-        workflow: name.split('/').next().unwrap_or_default().to_owned(),
+        workflow: workflow_of(name).to_owned(),
         version: workflow.version,
         owner: workflow.owner.clone(),
         runs,
@@ -158,8 +171,11 @@ pub(super) fn delivered(
         return Ok(());
     }
     d.set(receipt.key, None)?;
-    // A schedule waits for its entry in the outbox.
-    d.wake(Kind::Schedule, &receipt.workflow);
+    // A schedule and a backfill wait for their entries in the outbox.
+    match d.get::<backfills::Backfill>(&subject.name)? {
+        Some(_) => d.wake(Kind::Backfill, &subject.name),
+        None => d.wake(Kind::Schedule, &receipt.workflow),
+    }
     report(d, &receipt.workflow, problem)
 }
 

@@ -1,7 +1,9 @@
 //! What goes into a decision, and what comes out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::backfills::Backfill;
+use super::days::Turn;
 use super::limits::{Limit, LimitChange};
 use super::news::{News, NewsPage};
 use super::notifications::{self, Delivery, PreviousEnd, WatchedRun};
@@ -27,6 +29,7 @@ pub struct Subject {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Schedule,
+    Backfill,
     /// The news of one shard, which the triggers of this shard follow.
     News,
     Cause,
@@ -40,8 +43,9 @@ pub enum Kind {
 
 impl Kind {
     /// Each kind, with the table that lists its subjects.
-    pub const TABLES: [(Self, &'static str); 8] = [
+    pub const TABLES: [(Self, &'static str); 9] = [
         (Self::Schedule, WorkflowEntry::TABLE),
+        (Self::Backfill, Backfill::TABLE),
         (Self::News, Position::TABLE),
         (Self::Cause, Cause::TABLE),
         (Self::Signals, SignalList::TABLE),
@@ -77,6 +81,8 @@ pub enum Input {
 pub enum Question {
     /// Are the runs of the workflow for these nominal times active?
     ActiveRuns(Vec<Timestamp>),
+    /// Which runs of the workflow for these turns have ended? Waits if none has.
+    EndedRuns(Vec<Turn>),
     /// Which news does a shard have after this number? Waits if there are none.
     News(u16, u64),
     /// What does a workflow of this owner need to know about an event?
@@ -94,6 +100,7 @@ pub enum Question {
 #[derive(Debug, Clone)]
 pub enum Answer {
     ActiveRuns(BTreeMap<Timestamp, bool>),
+    EndedRuns(BTreeSet<Turn>),
     News(u16, NewsPage),
     Event(Box<EventFacts>),
     GoneHolders(Vec<String>),

@@ -1,9 +1,11 @@
-//! The steps that the compilers add for `batches` and `concat`. Their program is in `sdk/python/src/meson/batching`.
+//! The steps of `batches` and `concat`. Their program is in `sdk/python/src/meson/batching`.
 
-use crate::expression::Template;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// What such a step does.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum Batching {
     /// Divides its input `items`. Its output `batches` is the list of a loop.
     Divide,
@@ -18,15 +20,5 @@ impl Batching {
             Self::Divide => "items",
             Self::Join => "results",
         }
-    }
-
-    pub(crate) fn argv(self) -> Vec<Template> {
-        let job = match self {
-            Self::Divide => "divide",
-            Self::Join => "join",
-        };
-        ["python3", "-m", "meson.batching", job]
-            .map(Template::literal)
-            .into()
     }
 }

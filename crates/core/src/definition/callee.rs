@@ -1,26 +1,54 @@
 //! The definition of a dynamic workflow, which grows during its run.
 //!
 //! ```text
-//!   parallel ─┬─ the function: a step with the option `dynamic`
+//!   parallel ─┬─ the function: a step with `dynamic`
 //!             ├─ for_each without lists ── callee 0
 //!             └─ for_each without lists ── callee 1
 //! ```
 //!
 //! Each call is one iteration of its callee, so ten thousand calls of a step need only two nodes.
 
-use serde::{Deserialize, Serialize};
+use std::sync::LazyLock;
 
-use super::{Definition, Node, NodeKind};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{Definition, Installation, Node, NodeKind};
+use crate::expression::Template;
 use crate::ids::NodeId;
 
 /// The variable with the arguments of a call.
 pub const CALL: &str = "call";
+/// The argument of a call for [`Step::used_again`](super::Step::used_again). No key contains it.
+pub const USED_AGAIN: &str = "MESON_USED_AGAIN";
+
+/// Gives a dynamic function the time of its run.
+pub(crate) static SCHEDULED_TIME: LazyLock<Template> =
+    LazyLock::new(|| Template("${{ run.scheduled_at }}".to_owned()));
+
+/// The settings of the function of a dynamic workflow.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Dynamic {
+    /// The file of the bundle with the steps and workflows that the function may call.
+    pub catalog: String,
+    /// The digests of the stored files that the catalog refers to. A run keeps only those that its definition names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<String>,
+    /// Whether a graph reads its result.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub for_graph: bool,
+    /// The packages of the steps in the catalog. A coordinator replaces them by steps that install them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub installations: Vec<Installation>,
+}
 
 /// What a dynamic function calls: one step, or a small flow such as a search.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Callee {
     /// The function recognizes the callee by it, when it runs again.
     pub key: String,
+    /// See [`Definition::format`].
+    pub format: u16,
     /// Numbered from 0, which is the root.
     pub nodes: Vec<Node>,
     /// The step whose outputs a call returns.
@@ -33,7 +61,7 @@ impl NodeKind {
         matches!(self, Self::ForEach { over, .. } if over.is_empty())
     }
 
-    fn children_mut(&mut self) -> Vec<&mut NodeId> {
+    pub(crate) fn children_mut(&mut self) -> Vec<&mut NodeId> {
         match self {
             Self::Step(_) => Vec::new(),
             Self::Sequence(children)
@@ -53,7 +81,7 @@ impl Definition {
     /// Returns the step with the function of a dynamic workflow. `None`: the workflow is a graph.
     pub fn function(&self) -> Option<NodeId> {
         self.steps()
-            .find(|(_, it)| it.options.dynamic)
+            .find(|(_, it)| it.dynamic.is_some())
             .map(|(node, _)| node)
     }
 
@@ -67,7 +95,8 @@ impl Definition {
     }
 
     /// Appends the nodes of a callee, without a check. Does nothing in a graph workflow.
-    pub fn add_callee(&mut self, nodes: Vec<Node>) {
+    pub fn add_callee(&mut self, callee: Callee) {
+        self.format = self.format.max(callee.format);
         let calls = NodeId(u32::try_from(self.nodes.len()).unwrap_or(u32::MAX));
         let moved = |node: NodeId| NodeId(node.0.saturating_add(calls.0).saturating_add(1));
         let Some((parent, branches)) = self.around_function() else {
@@ -85,7 +114,7 @@ impl Definition {
             parent: Some(parent),
             kind,
         });
-        for Node { parent, mut kind } in nodes {
+        for Node { parent, mut kind } in callee.nodes {
             kind.children_mut()
                 .into_iter()
                 .for_each(|it| *it = moved(*it));

@@ -1,6 +1,6 @@
 //! Derives the [`Residency`] of a run from its workflow and its owner.
 
-use super::{Definition, NodeKind, StepKind};
+use super::{Definition, Node, StepKind};
 use crate::owner::Owner;
 use crate::residency::{ConfinedOwners, Residency};
 use crate::trigger::Trigger;
@@ -29,10 +29,7 @@ impl Definition {
     /// A run stores the inputs and outputs of all its steps. So no step can be confined to fewer regions than its run.
     fn confine_to(&mut self, residency: &Residency, owners: &ConfinedOwners) -> Result<(), String> {
         self.residency.clone_from(residency);
-        for node in &mut self.nodes {
-            let NodeKind::Step(step) = &mut node.kind else {
-                continue;
-            };
+        for step in self.nodes.iter_mut().filter_map(Node::step_mut) {
             let name = &step.name;
             let check = |what: &str, needed: Option<&Residency>| match needed {
                 Some(needed) if !residency.is_within(needed) => Err(format!(

@@ -6,7 +6,7 @@
 //! iterations identify every execution of a step.
 //!
 //! Release 0.1 stored definitions, and clients read them from `GET /v1/runs/{run}/definition`. So
-//! fields that were renamed since keep their old names in JSON.
+//! fields that were renamed since keep their old names in JSON. [`v1`] converts the format of earlier releases.
 
 mod batches;
 mod builtin;
@@ -15,12 +15,14 @@ mod callee;
 mod command;
 mod confine;
 mod graph;
-mod image;
 mod notify;
 mod options;
+mod packages;
 mod param;
-mod script;
+mod program;
 mod templates;
+pub(crate) mod v1;
+mod workdir;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,14 +33,20 @@ use utoipa::ToSchema;
 pub use self::batches::Batching;
 pub use self::builtin::Builtin;
 pub use self::cache::Cache;
-pub use self::callee::{CALL, Callee};
-pub use self::command::Command;
-pub(crate) use self::command::{CALL_FUNCTION, PASS_VALUE};
+pub(crate) use self::callee::SCHEDULED_TIME;
+pub use self::callee::{CALL, Callee, Dynamic, USED_AGAIN};
+pub(crate) use self::command::CALL_FUNCTION;
+pub use self::command::{CallOption, Command, Function, Passing, Script};
 pub use self::graph::Graph;
-pub use self::image::IN_IMAGE;
 pub use self::notify::NotifyOn;
 pub use self::options::ProcessOptions;
+pub use self::packages::{
+    Install, Installation, PYTHON_ENVIRONMENT, PYTHON_PROBE, PackageFormat, Packages,
+};
 pub use self::param::{Declared, Form, Param, ParamType};
+pub use self::program::Program;
+pub use self::v1::FORMAT_1;
+pub use self::workdir::{EARLIER_FILES, InPlace, KEPT_CHANGES, KEPT_FILES, WORKDIR, Workdir};
 use crate::expression::{Expression, Template};
 use crate::ids::NodeId;
 use crate::matching::{Gang, Spread};
@@ -52,18 +60,15 @@ use crate::trigger::Trigger;
 use crate::units::Duration;
 
 /// Version of the format. A coordinator refuses definitions with a newer format.
-pub const FORMAT: u16 = 1;
+pub const FORMAT: u16 = 2;
 
 /// Maximum number of slots of a limit. One stored value contains all holders.
 pub const MAX_SLOTS: u32 = 1_000;
 
-/// The variable of a Python step, and the argument of a dynamic call, with the values that its workflow uses again.
-///
-/// It only decides about a warning, and changes with the code after the step. So no key contains it.
-pub const USED_AGAIN: &str = "MESON_USED_AGAIN";
-
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(remote = "Self")]
 pub struct Definition {
+    /// 2, or 1 for the form of release 0.6, which has some settings of a step in `env`.
     pub format: u16,
     pub name: String,
     /// Description: the doc string of the workflow file.
@@ -216,7 +221,6 @@ pub enum Items {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
-#[serde(remote = "Self")]
 pub struct Step {
     /// Unique within the workflow.
     pub name: String,
@@ -224,15 +228,28 @@ pub struct Step {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub title: String,
     pub kind: StepKind,
-    /// The function of the workflow language that created the step (`python`, `r`, …), for display.
-    /// Empty: use the name of `kind`.
+    /// Only for display, like `python` or `r`. Empty: use the name of `kind`.
     #[serde(default, rename = "flavour", skip_serializing_if = "String::is_empty")]
-    pub function: String,
-    /// Additional environment variables.
+    pub label: String,
+    /// The environment variables of the user.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, Template>,
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "ProcessOptions::is_default")]
     pub options: ProcessOptions,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workdir: Option<Workdir>,
+    /// The container image in which a command line runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<Template>,
+    /// A coordinator replaces them by steps that install them, and by the input `python_environment`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packages: Option<Packages>,
+    /// Set if the process is the function of a dynamic workflow, and can call steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dynamic: Option<Dynamic>,
+    /// JSON with the arguments of a function that its workflow uses again. It only decides about a warning, so no key contains it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_again: Option<Template>,
     /// Environment variables with the values of secrets: the name of the secret, by variable. A
     /// definition never contains the value.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -249,7 +266,6 @@ pub struct Step {
     pub produces: Vec<ProducedArtifact>,
     /// Lets later runs reuse the result of the step. `None`: only its artifacts can be reused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<cache::Stored>)]
     pub cache: Option<Cache>,
     #[serde(default)]
     pub resources: Resources,
@@ -289,6 +305,9 @@ pub struct Step {
     /// How many times a failed step is started again. Infrastructure failures do not count.
     #[serde(default = "default_retries")]
     pub retries: u32,
+    /// The pause before each retry, and between two looks for data. `None`: it grows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_delay: Option<Duration>,
     /// An attempt that runs longer is killed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Duration>,
@@ -315,27 +334,23 @@ pub struct Step {
 }
 
 impl Step {
-    /// Returns whether it calls a Python function.
-    pub(crate) fn is_function(&self) -> bool {
-        matches!(self.kind, StepKind::Command(Command::Function(_)))
-    }
-
-    /// Returns whether Meson has added it for the result of a workflow or a branch.
-    pub(crate) fn only_passes_values(&self) -> bool {
-        ["return", "choice"].contains(&self.function.as_str())
-    }
-
     /// Returns whether the cache or the ids of its artifacts decide about its result.
     pub(crate) fn has_own_key(&self) -> bool {
         self.cache.is_some() || !self.produces.is_empty()
     }
 
-    /// Returns the function that made the step, like `python`.
-    pub fn function_name(&self) -> &str {
-        if self.function.is_empty() {
+    /// Returns the names of its outputs and artifacts.
+    pub fn output_names(&self) -> impl Iterator<Item = &str> {
+        let artifacts = self.produces.iter().map(|it| &it.name);
+        self.outputs.iter().chain(artifacts).map(String::as_str)
+    }
+
+    /// Returns the label to show, like `python`.
+    pub fn label(&self) -> &str {
+        if self.label.is_empty() {
             self.kind.name()
         } else {
-            &self.function
+            &self.label
         }
     }
 
@@ -346,9 +361,14 @@ impl Step {
             name: name.into(),
             title: String::new(),
             kind,
-            function: String::new(),
+            label: String::new(),
             env: BTreeMap::new(),
             options: ProcessOptions::default(),
+            workdir: None,
+            image: None,
+            packages: None,
+            dynamic: None,
+            used_again: None,
             secrets: BTreeMap::new(),
             inputs: BTreeMap::new(),
             outputs: Vec::new(),
@@ -366,6 +386,7 @@ impl Step {
             gang: Gang::default(),
             limits: BTreeMap::new(),
             retries: DEFAULT_RETRIES,
+            retry_delay: None,
             timeout: None,
             max_silence: None,
             unreachable: UnreachablePolicy::default(),
@@ -439,11 +460,6 @@ pub struct ProducedArtifact {
     pub shared: bool,
 }
 
-/// The output with the files that a script has written.
-pub const KEPT_FILES: &str = "files";
-/// A file in that output with the deletions of the script. Only later scripts need it.
-pub const KEPT_CHANGES: &str = ".meson-changes";
-
 /// The program of a step. Other step functions of the workflow language, such as `python`, compile
 /// to these.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -451,7 +467,6 @@ pub const KEPT_CHANGES: &str = ".meson-changes";
 pub enum StepKind {
     /// Succeeds at once and uses no resources.
     Noop,
-    #[schema(value_type = command::Stored)]
     Command(Command),
     /// A container.
     Docker {
@@ -503,17 +518,28 @@ pub enum StepKind {
     Builtin(Builtin),
 }
 
-/// The input with the packages of a Python step. The executor adds them to the environment of the step.
-pub const PYTHON_ENVIRONMENT: &str = "python_environment";
-/// The step that reports the interpreter for these packages. For further packages, a number follows.
-pub const PYTHON_PROBE: &str = "python_for_packages";
-
 /// The variable of a step with further options for `sbatch`.
 pub const SBATCH: &str = "MESON_SBATCH";
 /// The variable with the values of a signal.
 pub const SIGNAL: &str = "signal";
 /// The outputs of an approval: the answer, the name of the token, a note, and the time.
 pub const APPROVAL_OUTPUTS: [&str; 4] = ["choice", "by", "note", "at"];
+
+impl Node {
+    pub fn step(&self) -> Option<&Step> {
+        match &self.kind {
+            NodeKind::Step(step) => Some(step),
+            _ => None,
+        }
+    }
+
+    pub fn step_mut(&mut self) -> Option<&mut Step> {
+        match &mut self.kind {
+            NodeKind::Step(step) => Some(step),
+            _ => None,
+        }
+    }
+}
 
 impl NodeKind {
     /// Returns the direct children, in order.
@@ -540,6 +566,34 @@ impl NodeKind {
         }
     }
 
+    /// Returns the expressions that a loop or a condition evaluates before its children.
+    pub fn expressions_before(&self) -> Vec<&Expression> {
+        match self {
+            Self::ForEach { over, .. } => {
+                let lists = over.iter().filter_map(|(_, items)| match items {
+                    Items::Computed(list) => Some(list),
+                    Items::Literal(_) => None,
+                });
+                lists.collect()
+            }
+            Self::When { cond, .. } => vec![cond],
+            Self::Repeat { carry, .. } => carry.iter().map(|it| &it.first).collect(),
+            Self::Step(_) | Self::Sequence(_) | Self::Parallel { .. } | Self::Graph(_) => {
+                Vec::new()
+            }
+        }
+    }
+
+    /// Returns the expressions that a `repeat` evaluates after each round.
+    pub fn expressions_after(&self) -> Vec<&Expression> {
+        match self {
+            Self::Repeat { until, carry, .. } => {
+                carry.iter().map(|it| &it.next).chain([until]).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns whether the node adds a level to the paths of its children.
     pub fn is_loop(&self) -> bool {
         matches!(self, Self::ForEach { .. } | Self::Repeat { .. })
@@ -552,22 +606,19 @@ impl Definition {
         &self.nodes[id.0 as usize]
     }
 
+    /// Returns the nodes around a node, from its parent to the root. The nodes must form a tree.
+    pub(crate) fn ancestors(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+        std::iter::successors(self.node(id).parent, |it| self.node(*it).parent)
+    }
+
     /// Returns the step at this node. `None`: the node is not a leaf.
     pub fn step(&self, id: NodeId) -> Option<&Step> {
-        match &self.nodes.get(id.0 as usize)?.kind {
-            NodeKind::Step(step) => Some(step),
-            _ => None,
-        }
+        self.nodes.get(id.0 as usize)?.step()
     }
 
     /// Finds a step by its name.
     pub fn step_named(&self, name: &str) -> Option<(NodeId, &Step)> {
-        (0u32..)
-            .zip(&self.nodes)
-            .find_map(|(id, node)| match &node.kind {
-                NodeKind::Step(step) if step.name == name => Some((NodeId(id), &**step)),
-                _ => None,
-            })
+        self.steps().find(|(_, step)| step.name == name)
     }
 
     /// Returns the step with which each successful run ends, apart from cleanup steps. `None`: the flow ends with a loop, a
@@ -603,23 +654,34 @@ impl Definition {
 
     /// Returns whether a step of this workflow, or of a workflow inside it, takes slots of a limit.
     pub fn uses_limits(&self) -> bool {
-        self.steps().any(|(_, step)| {
-            let inner = match &step.kind {
-                StepKind::Workflow { definition, .. } => definition.uses_limits(),
-                _ => false,
-            };
-            inner || !step.limits.is_empty()
-        })
+        self.all_steps().iter().any(|it| !it.limits.is_empty())
     }
 
     /// Returns all steps, in the order of [`nodes`](Self::nodes).
     pub fn steps(&self) -> impl Iterator<Item = (NodeId, &Step)> {
-        (0u32..)
-            .zip(&self.nodes)
-            .filter_map(|(id, node)| match &node.kind {
-                NodeKind::Step(step) => Some((NodeId(id), &**step)),
-                _ => None,
-            })
+        let nodes = (0u32..).zip(&self.nodes);
+        nodes.filter_map(|(id, node)| Some((NodeId(id), node.step()?)))
+    }
+
+    /// Returns the steps of this workflow, and of the workflows inside it.
+    pub fn all_steps(&self) -> Vec<&Step> {
+        let mut all = Vec::new();
+        for (_, step) in self.steps() {
+            all.push(step);
+            if let StepKind::Workflow { definition, .. } = &step.kind {
+                all.extend(definition.all_steps());
+            }
+        }
+        all
+    }
+
+    /// Returns the words of its script, if it has exactly one.
+    pub(crate) fn only_script(&self) -> Option<&[Template]> {
+        let mut scripts = self.steps().filter(|it| it.1.is_script());
+        match (scripts.next()?.1.command()?, scripts.next()) {
+            (Command::Script(script), None) => Some(&script.argv),
+            _ => None,
+        }
     }
 }
 

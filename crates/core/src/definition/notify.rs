@@ -18,10 +18,24 @@ pub enum NotifyOn {
     Stuck,
     /// A step waits for an approval.
     Approval,
+    Succeeded,
+    /// The schedule has left out a time, because of an overlap or an outage.
+    Skipped,
 }
 
 impl NotifyOn {
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 7] = [
+        Self::Failed,
+        Self::Recovered,
+        Self::Late,
+        Self::Stuck,
+        Self::Approval,
+        Self::Succeeded,
+        Self::Skipped,
+    ];
+
+    /// The events of a target for which the workflow names none.
+    pub const USUAL: [Self; 5] = [
         Self::Failed,
         Self::Recovered,
         Self::Late,
@@ -37,6 +51,8 @@ impl NotifyOn {
             Self::Late => "late",
             Self::Stuck => "stuck",
             Self::Approval => "approval",
+            Self::Succeeded => "succeeded",
+            Self::Skipped => "skipped",
         }
     }
 }

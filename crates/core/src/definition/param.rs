@@ -17,9 +17,12 @@ pub struct Param {
     /// Set if the default is null, which `default` cannot express. A string that can be read as this type is converted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub optional: Option<ParamType>,
-    /// Set if an annotation in Python says more than `type`. A string is converted to it.
+    /// Set if an annotation in Python says more than `type`. A value is converted to it, or refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declared: Option<Declared>,
+    /// The default is a value that the deployment has given. A repeat keeps it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_given: bool,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub doc: String,
 }
@@ -65,7 +68,7 @@ pub enum Form {
     Dict(Box<Form>),
     /// The allowed strings, each with its value.
     Choice(Vec<(String, Value)>),
-    /// The first type that fits. Without any, a string stays, and the run has a warning.
+    /// The first type that fits. Without any, it is a class of Python, which no string can become.
     OneOf(Vec<Form>),
     /// A type that JSON lacks, like `tuple`, with the form of its value.
     Python(String, Box<Form>),

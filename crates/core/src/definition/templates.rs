@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Command, PASS_VALUE, Step, StepKind};
+use super::{Command, SCHEDULED_TIME, Script, Step, StepKind};
 use crate::expression::{Reference, Template};
 use crate::owner::Owner;
 
@@ -16,13 +16,31 @@ impl Step {
                 .iter()
                 .map(|produces| (format!("produces.{}", produces.name), &produces.id)),
         );
+        let time = self.dynamic.as_ref().map(|_| &*SCHEDULED_TIME);
+        let (image, used_again) = (self.image.as_ref(), self.used_again.as_ref());
+        let single = [
+            ("image", image),
+            ("used_again", used_again),
+            ("dynamic", time),
+        ];
+        all.extend(
+            single
+                .into_iter()
+                .filter_map(|(name, it)| Some((name.to_owned(), it?))),
+        );
         match &self.kind {
-            StepKind::Noop | StepKind::Builtin(_) | StepKind::Command(Command::Batches(_)) => {}
-            StepKind::Command(Command::Function(call)) => all.extend(numbered("call", call)),
-            StepKind::Command(Command::Shell(text)) => all.push(("run".to_owned(), text)),
-            StepKind::Command(Command::Argv(argv)) => all.extend(numbered("argv", argv)),
-            // Stored digests of called workflows contain these words.
-            StepKind::Command(Command::Passing) => all.extend(numbered("argv", &PASS_VALUE)),
+            StepKind::Noop | StepKind::Builtin(_) => {}
+            StepKind::Command(command) => match command {
+                Command::Shell(text) => all.push(("run".to_owned(), text)),
+                Command::Argv(argv)
+                | Command::Hive(argv)
+                | Command::Script(Script { argv, .. }) => {
+                    all.extend(numbered("argv", argv));
+                }
+                Command::Function(function) => all.push(("call".to_owned(), &function.target)),
+                Command::Install(install) => all.push(("file".to_owned(), &install.file)),
+                Command::External { .. } | Command::Batches(_) | Command::Passing(_) => {}
+            },
             StepKind::Docker {
                 image,
                 args,

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::error::{EvalError, ExpressionError};
 use super::reference::Reference;
-use super::{data, eval, instrument, long, scan};
+use super::{Lookup, data, eval, instrument, long, scan, typed};
 
 /// A parsed expression, for repeated evaluation.
 #[derive(Debug, Clone)]
@@ -56,10 +56,23 @@ impl Compiled {
 
     /// Evaluates the expression. `context` is an object with the variables.
     pub fn evaluate(&self, context: &Value) -> Result<Value, EvalError> {
-        match data::evaluate(&self.expr, context) {
+        self.with_types(context).map(typed::into_plain)
+    }
+
+    /// Does the same, but a value that the expression only passes on keeps its [types](typed).
+    pub fn with_types(&self, context: &Value) -> Result<Value, EvalError> {
+        match self.passed_on(context, &|_, _| None) {
             Some(value) => Ok(value),
-            None => eval::evaluate(self.program(), &long::opened(context, &self.references)),
+            None => eval::evaluate(
+                self.program(),
+                &long::opened(&typed::plain(context), &self.references),
+            ),
         }
+    }
+
+    /// Returns the value with its types. `None`: the expression calculates, or fails.
+    pub fn passed_on(&self, context: &Value, lookup: Lookup<'_>) -> Option<Value> {
+        data::evaluate(&self.expr, context, lookup)
     }
 
     /// Evaluates a condition. A result that is not a bool is an error.
@@ -70,12 +83,22 @@ impl Compiled {
             .ok_or_else(|| self.wrong_type(&value, "true or false"))
     }
 
-    /// Evaluates an expression. A result that is not a list is an error.
-    pub fn list(&self, context: &Value) -> Result<Vec<Value>, EvalError> {
-        match self.evaluate(context)? {
+    /// Returns the items of a result of this expression, with their types. A result that is not a list is an error.
+    pub fn items_of(&self, list: Value) -> Result<Vec<Value>, EvalError> {
+        if let Some((list, types)) = typed::open(&list) {
+            let items = self.items_of(list.clone())?.into_iter().enumerate();
+            let with_types = |(index, it): (usize, _)| typed::part(it, types, &index.to_string());
+            return Ok(items.map(with_types).collect());
+        }
+        match list {
             Value::Array(items) => Ok(items),
             other => long::items(&other).ok_or_else(|| self.wrong_type(&other, "a list")),
         }
+    }
+
+    /// Evaluates an expression. A result that is not a list is an error.
+    pub fn list(&self, context: &Value) -> Result<Vec<Value>, EvalError> {
+        self.items_of(self.with_types(context)?)
     }
 
     pub(super) fn wrong_type(&self, value: &Value, wanted: &'static str) -> EvalError {

@@ -80,8 +80,9 @@ impl Filter {
     /// If a value is missing or has the wrong type, the item does not match. So one unusual item
     /// cannot make a whole list unavailable.
     pub fn matches(&self, context: &Value, spent: &mut u64) -> Result<bool, EvalError> {
+        let context = super::typed::plain(context);
         let (result, steps) =
-            eval::evaluate_within(self.condition.program(), context, limits::FILTER_FUEL);
+            eval::evaluate_within(self.condition.program(), &context, limits::FILTER_FUEL);
         *spent = spent.saturating_add(steps);
         match result {
             Ok(Value::Bool(holds)) => Ok(holds),

@@ -26,6 +26,7 @@ mod reference;
 mod scan;
 mod shell;
 mod template;
+pub mod typed;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -33,6 +34,7 @@ use utoipa::ToSchema;
 
 pub use self::agent_tests::{AgentTests, AttributeTest};
 pub use self::compiled::Compiled;
+pub use self::data::Lookup;
 pub use self::error::{EvalError, ExpressionError};
 pub use self::filter::{Filter, FilterError};
 pub use self::reference::Reference;
@@ -95,7 +97,7 @@ impl ArtifactRef {
     }
 
     /// Visits the artifacts at any depth of a value.
-    pub(crate) fn each_in(value: &Value, visit: &mut impl FnMut(Self)) {
+    pub fn each_in(value: &Value, visit: &mut impl FnMut(Self)) {
         if let Some(artifact) = Self::from_value(value) {
             return visit(artifact);
         }

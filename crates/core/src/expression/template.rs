@@ -124,8 +124,13 @@ impl CompiledTemplate {
 
     /// Returns the reference if the template is nothing else, like `${{ fit.result }}`.
     pub fn as_reference(&self) -> Option<&Reference> {
+        self.as_expression()?.as_reference()
+    }
+
+    /// Returns the expression if the template is nothing else.
+    pub fn as_expression(&self) -> Option<&Compiled> {
         match &self.parts[..] {
-            [Part::Expression(compiled)] => compiled.as_reference(),
+            [Part::Expression(compiled)] => Some(compiled),
             _ => None,
         }
     }
@@ -204,8 +209,8 @@ impl CompiledTemplate {
     /// gives a string. An artifact next to other text is an error, because its path is not known
     /// yet.
     pub fn value(&self, context: &Value) -> Result<Value, EvalError> {
-        if let [Part::Expression(compiled)] = &self.parts[..] {
-            return compiled.evaluate(context);
+        if let Some(compiled) = self.as_expression() {
+            return compiled.with_types(context);
         }
         let resolved = self.resolve(context)?;
         match resolved.as_text() {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::verdict::Predicate;
 use super::{Agent, Offer, Shape};
 use crate::expression::Expression;
 
@@ -18,15 +19,6 @@ type Answer = Result<bool, String>;
 
 /// Maximum number of cached results. If there are more, the cache is cleared.
 const MAX_KNOWN: usize = 100_000;
-
-/// Why a request may not use an agent, regardless of free resources.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Refusal {
-    /// The agent has GPUs and the request needs none.
-    GpusKept,
-    /// The step's `where` is false or cannot be evaluated. The text has the reason.
-    Where(String),
-}
 
 impl ConstraintCache {
     /// Calls `each` for every offer that the request may use, with its index and whether the
@@ -65,22 +57,22 @@ impl ConstraintCache {
         }
     }
 
-    /// Returns why the request may not use this offer. `None`: it may.
+    /// Returns why the request may not use this offer, regardless of free resources. `None`: it may.
     pub(super) fn refusal(
         &mut self,
         shape: &Shape,
         offer: &Offer,
         keep_gpus: bool,
-    ) -> Option<Refusal> {
+    ) -> Option<Predicate> {
         if keeps_gpus(shape, offer, keep_gpus) {
-            return Some(Refusal::GpusKept);
+            return Some(Predicate::GpusKept);
         }
         let require = shape.require.as_ref()?;
         match self.about(require).answer(&offer.agent) {
             Ok(true) => None,
-            Ok(false) => Some(Refusal::Where(format!("{} is false", require.0))),
+            Ok(false) => Some(Predicate::Where(format!("{} is false", require.0))),
             // The error contains the expression.
-            Err(error) => Some(Refusal::Where(error.to_string())),
+            Err(error) => Some(Predicate::Where(error.to_string())),
         }
     }
 

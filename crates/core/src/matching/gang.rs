@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::capacity::mixed;
 use super::place::{Candidate, Candidates, Pass};
+use super::verdict::Shortage;
 use super::{ConstraintCache, Gang, Offer, Shape};
 use crate::resources::Resources;
 
@@ -79,17 +80,11 @@ pub(super) fn slots(
 
 /// Returns how many times `wanted` fits into `room`.
 fn count_fitting(wanted: &Resources, room: &Resources) -> u32 {
-    [
-        (wanted.cpus.0, room.cpus.0),
-        (wanted.mem.0, room.mem.0),
-        (wanted.disk.0, room.disk.0),
-        (wanted.gpus.into(), room.gpus.into()),
-        (wanted.ports.into(), room.ports.into()),
-    ]
-    .into_iter()
-    .filter_map(|(wanted, room)| room.checked_div(wanted))
-    .min()
-    .map_or(u32::MAX, |times| u32::try_from(times).unwrap_or(u32::MAX))
+    Shortage::ALL
+        .into_iter()
+        .filter_map(|it| it.amount(room).checked_div(it.amount(wanted)))
+        .min()
+        .map_or(u32::MAX, |times| u32::try_from(times).unwrap_or(u32::MAX))
 }
 
 /// Chooses offers for all tasks of a gang. Returns pairs of offer and number of tasks, or `None` if
@@ -165,39 +160,50 @@ fn fill<C: Ord>(
     Some(chosen.filter(|(_, taken)| *taken > 0).collect())
 }
 
+/// Returns the candidates with room for at least one task. `tasks` counts those that fit on an offer.
+pub(super) fn with_room(candidates: &[Candidate], tasks: impl Fn(usize) -> u32) -> Vec<Slots> {
+    let slots = candidates.iter().map(|&candidate| Slots {
+        candidate,
+        tasks: tasks(candidate.offer as usize),
+    });
+    slots.filter(|slots| slots.tasks > 0).collect()
+}
+
 impl Pass<'_, '_> {
+    /// Chooses offers for a gang from the capacity that is free now. It may use the reservations in `own`.
+    pub(super) fn gang_now(
+        &self,
+        class: usize,
+        candidates: &[Candidate],
+        own: &[(usize, Resources)],
+    ) -> Option<Vec<(usize, u32)>> {
+        let shape = &self.problem.classes[class].shape;
+        let tasks = |offer: usize| {
+            let own = own.iter().find(|(at, _)| *at == offer);
+            let own = own.map_or(Resources::ZERO, |(_, own)| *own);
+            slots(
+                shape,
+                &self.problem.offers[offer].holds(shape),
+                &self.capacities.room(offer, &own),
+                &self.capacities.revocable[offer],
+            )
+        };
+        choose(
+            &shape.gang,
+            with_room(candidates, tasks),
+            |slots| self.zones[slots.offer()],
+            |slots| self.score(class, &slots.candidate),
+            self.prefers_empty(shape),
+        )
+    }
+
     /// Places all tasks of a gang. Returns false if they do not fit.
     pub(super) fn place_gang(&mut self, request: usize, class: usize) -> bool {
-        let shape = &self.problem.classes[class].shape;
         let Candidates::Sorted { list, .. } = &self.classes[class].candidates else {
             return false;
         };
         self.matching.work += list.len() as u64;
-        let state = &self.classes[class];
-        let slots: Vec<Slots> = list
-            .iter()
-            .map(|&candidate| {
-                let offer = candidate.offer as usize;
-                let own = state.reserved.iter().find(|(at, _)| *at == offer);
-                let own = own.map_or(Resources::ZERO, |(_, own)| *own);
-                let tasks = slots(
-                    shape,
-                    &self.problem.offers[offer].holds(shape),
-                    &self.capacities.room(offer, &own),
-                    &self.capacities.revocable[offer],
-                );
-                Slots { candidate, tasks }
-            })
-            .filter(|slots| slots.tasks > 0)
-            .collect();
-        let chosen = choose(
-            &shape.gang,
-            slots,
-            |slots| self.zones[slots.offer()],
-            |slots| self.score(class, &slots.candidate),
-            self.prefers_empty(shape),
-        );
-        let Some(chosen) = chosen else {
+        let Some(chosen) = self.gang_now(class, list, &self.classes[class].reserved) else {
             return false;
         };
         for (offer, tasks) in chosen {

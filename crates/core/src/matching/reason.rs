@@ -7,7 +7,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::change::{CHANGES, Change, changes};
-use super::constraint::Refusal;
 use super::gang::slots;
 use super::verdict::{Predicate, RemainingCapacity, Shortage, Verdict, shortages};
 use super::{ConstraintCache, Shape};
@@ -121,10 +120,8 @@ fn first_failing(
     constraints: &mut ConstraintCache,
 ) -> Predicate {
     let offer = &capacity.offers[index];
-    match constraints.refusal(shape, offer, capacity.keep_gpus) {
-        Some(Refusal::GpusKept) => return Predicate::GpusKept,
-        Some(Refusal::Where(text)) => return Predicate::Where(text),
-        None => {}
+    if let Some(refusal) = constraints.refusal(shape, offer, capacity.keep_gpus) {
+        return refusal;
     }
     let short = |room: &Resources| {
         let room = capacity.room(shape, room, index);

@@ -21,7 +21,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use super::gang::{Slots, choose, slots};
+use super::gang::{Slots, choose, slots, with_room};
 use super::order::within_quota;
 use super::place::{Candidate, Candidates, Pass};
 use super::{Offer, Problem, Shape};
@@ -146,28 +146,7 @@ impl Pass<'_, '_> {
         let candidates = self.candidates(class);
         self.matching.work += candidates.len() as u64;
         let zone = |slots: &Slots| self.zones[slots.offer()];
-        let counted = |tasks: &dyn Fn(usize) -> u32| -> Vec<Slots> {
-            let slots = candidates.iter().map(|&candidate| Slots {
-                candidate,
-                tasks: tasks(candidate.offer as usize),
-            });
-            slots.filter(|slots| slots.tasks > 0).collect()
-        };
-        let now = counted(&|offer| {
-            slots(
-                shape,
-                &self.problem.offers[offer].holds(shape),
-                &self.capacities.room(offer, &Resources::ZERO),
-                &self.capacities.revocable[offer],
-            )
-        });
-        let now = choose(
-            &shape.gang,
-            now,
-            zone,
-            |slots| self.score(class, &slots.candidate),
-            self.prefers_empty(shape),
-        );
+        let now = self.gang_now(class, &candidates, &[]);
         if now.is_some() {
             return now;
         }
@@ -184,7 +163,7 @@ impl Pass<'_, '_> {
             )
         };
         // Keep the zone of the last reservation, if the whole gang can still fit there.
-        let later = counted(&|offer| self.tasks_later(shape, offer));
+        let later = with_room(&candidates, |offer| self.tasks_later(shape, offer));
         if shape.gang.same_zone
             && let Some(&first) = known.reserved_on.first()
         {

@@ -1,4 +1,4 @@
-//! Converts a string to a declared type. `tests/rules/parameters.json` has the examples for `local()` too.
+//! Converts a value to a declared type. `tests/rules/parameters.json` has the examples for `local()` too.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,9 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::definition::Form;
+use crate::expression::typed;
+
+const LINE_ENDS: [char; 2] = ['\n', '\r'];
 
 impl Form {
     /// `None`: the string is not a value of this type.
@@ -18,7 +21,9 @@ impl Form {
             Self::Any => Some(serde_json::from_str(word).unwrap_or_else(|_| text.into())),
             Self::Null => is(&["null", "none"]).then_some(Value::Null),
             Self::String => Some(text.into()),
-            Self::Int => word.parse::<i64>().ok().map(Value::from),
+            Self::Int => (word.parse::<i64>().map(Value::from))
+                .or_else(|_| word.parse::<u64>().map(Value::from))
+                .ok(),
             Self::Float => word
                 .parse::<f64>()
                 .ok()
@@ -30,14 +35,13 @@ impl Form {
             Self::Datetime => datetime(word).map(Value::from),
             // A path would lose one of the slashes.
             Self::Path => (!text.is_empty() && !text.contains("://")).then(|| text.into()),
-            Self::List(item) => items(word)?.iter().map(|it| item.read_item(it)).collect(),
+            Self::List(item) => {
+                splits(text).find_map(|items| items.iter().map(|it| item.read_item(it)).collect())
+            }
             Self::Items(forms) => {
-                let items = items(word).filter(|it| it.len() == forms.len())?;
-                forms
-                    .iter()
-                    .zip(&items)
-                    .map(|(form, it)| form.read_item(it))
-                    .collect()
+                let items = splits(text).find(|it| it.len() == forms.len())?;
+                let items = forms.iter().zip(&items);
+                items.map(|(form, it)| form.read_item(it)).collect()
             }
             Self::Dict(item) => {
                 let ordered: Map<String, Value> = serde_json::from_str(word).ok()?;
@@ -61,6 +65,83 @@ impl Form {
         }
     }
 
+    /// Returns a value of JSON with the types of its parts. `None`: it does not fit.
+    pub(super) fn fit(&self, value: &Value) -> Option<Value> {
+        // Only Python can check a file or one of its objects.
+        let is_opaque = |it: &Map<String, Value>| it.keys().any(|key| key.starts_with('$'));
+        match (self, value) {
+            (_, Value::String(text)) if !self.allows(text) => self.read(text),
+            _ if typed::open(value).is_some() => {
+                self.fit(&typed::plain(value)).map(|_| value.clone())
+            }
+            (_, Value::Object(fields)) if is_opaque(fields) => Some(value.clone()),
+            (Self::Any, _)
+            | (_, Value::String(_))
+            | (Self::Null, Value::Null)
+            | (Self::Bool, Value::Bool(_))
+            | (Self::Float, Value::Number(_)) => Some(value.clone()),
+            (Self::Int, Value::Number(number)) => (!number.is_f64()).then(|| value.clone()),
+            (Self::OneOf(forms), _) if forms.is_empty() => Some(value.clone()),
+            (Self::OneOf(forms), _) => forms.iter().find_map(|it| it.fit(value)),
+            (Self::List(item), Value::Array(all)) => all.iter().map(|it| item.fit(it)).collect(),
+            (Self::Items(forms), Value::Array(all)) if forms.len() == all.len() => forms
+                .iter()
+                .zip(all)
+                .map(|(form, it)| form.fit(it))
+                .collect(),
+            (Self::Dict(item), Value::Object(all)) => all
+                .iter()
+                .map(|(key, it)| Some((key.clone(), item.fit(it)?)))
+                .collect(),
+            (Self::Choice(_), _) => self.read(&value.to_string()),
+            (Self::Python(name, form), Value::Array(_)) => {
+                Some(json!({"$python": {"type": name, "value": form.fit(value)?}}))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the type without `None` and without the name of a Python class.
+    pub(super) fn inner(&self) -> &Self {
+        match self {
+            Self::OneOf(forms) if let [Self::Null, form] = &forms[..] => form.inner(),
+            Self::Python(_, form) => form.inner(),
+            other => other,
+        }
+    }
+
+    /// Describes for an error what is allowed, or which item is wrong.
+    pub(super) fn advice(&self, given: &Value) -> Option<String> {
+        match self.inner() {
+            Self::Choice(choices) => {
+                let is_first = |at: &usize| choices[..*at].iter().all(|it| it.1 != choices[*at].1);
+                let names = (0..choices.len()).filter(is_first).take(20);
+                let names = names.map(|at| choices[at].0.as_str());
+                Some(format!("use one of {}", Vec::from_iter(names).join(", ")))
+            }
+            Self::Date => Some("write it like 2026-12-01".to_owned()),
+            Self::Datetime => Some("write it like 2026-12-01T06:30Z".to_owned()),
+            Self::Dict(_) => Some(not_json(given.as_str()?)?),
+            Self::OneOf(forms) if forms.is_empty() => {
+                Some("pass the object to submit(), or annotate the parameter as str".to_owned())
+            }
+            Self::List(item) => {
+                let (position, wrong) = match given {
+                    Value::Array(all) => {
+                        let wrong = all.iter().position(|it| item.fit(it).is_none())?;
+                        (wrong, all[wrong].to_string())
+                    }
+                    Value::String(text) if splits(text).next().is_none() => return not_json(text),
+                    _ => (splits(given.as_str()?).next()?.into_iter().enumerate())
+                        .find(|it| item.read_item(&it.1).is_none())?,
+                };
+                let wrong = super::shortened(&wrong);
+                Some(format!("correct item {}, which is {wrong}", position + 1))
+            }
+            _ => None,
+        }
+    }
+
     /// Reads an item as it was written, so that `3.10` keeps its last digit as a string.
     fn read_item(&self, written: &str) -> Option<Value> {
         match serde_json::from_str::<String>(written) {
@@ -79,37 +160,42 @@ impl Form {
             _ => false,
         }
     }
-
-    /// Returns whether a value or its items have a string in place of another type.
-    pub(super) fn has_stray_text(&self, value: &Value) -> bool {
-        match (self, value) {
-            (_, Value::String(text)) => !self.allows(text),
-            (Self::List(item), Value::Array(items)) => {
-                items.iter().any(|it| item.has_stray_text(it))
-            }
-            (Self::OneOf(forms), Value::Array(_)) => {
-                matches!(&forms[..], [Self::Null, form] if form.has_stray_text(value))
-            }
-            _ => false,
-        }
-    }
 }
 
-/// Returns the items of `a,b`, or of a list in JSON with either kind of brackets.
-fn items(text: &str) -> Option<Vec<String>> {
-    let inside = |open, close| text.strip_prefix::<char>(open)?.strip_suffix::<char>(close);
-    match inside('[', ']').or_else(|| inside('(', ')')) {
+fn not_json(text: &str) -> Option<String> {
+    let error = serde_json::from_str::<&RawValue>(text).err()?;
+    Some(format!(
+        "write JSON with double quotes and without comments ({error})"
+    ))
+}
+
+/// Returns the ways to divide a text into items, the likeliest first.
+///
+/// A list is `a,b`, JSON with either kind of brackets, or a line for each item. Only a single line can also have commas.
+pub(super) fn splits(text: &str) -> impl Iterator<Item = Vec<String>> {
+    let word = text.trim();
+    let parts = |separators: &[char]| {
+        let parts = word.split(separators).map(str::trim);
+        Vec::from_iter(parts.filter(|it| !it.is_empty()).map(str::to_owned))
+    };
+    let inside = |open, close| word.strip_prefix::<char>(open)?.strip_suffix::<char>(close);
+    let has_comment = word.starts_with(['#', '/']) && word.contains("\n[") && word.ends_with(']');
+    let all = match inside('[', ']').or_else(|| inside('(', ')')) {
         Some(inside) => {
-            let list = format!("[{}]", inside.trim_end_matches([',', ' ']));
-            let raw: Vec<&RawValue> = serde_json::from_str(&list).ok()?;
-            Some(raw.iter().map(|it| it.get().to_owned()).collect())
+            let list = format!("[{}]", inside.trim_end().trim_end_matches(','));
+            let raw = serde_json::from_str::<Vec<&RawValue>>(&list).ok();
+            Vec::from_iter(raw.map(|it| it.iter().map(|it| it.get().to_owned()).collect()))
         }
-        None if text.starts_with(['[', '{']) => None,
-        None => {
-            let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-            Some(items.map(str::to_owned).collect())
+        None if word.starts_with(['[', '{']) || has_comment => Vec::new(),
+        None if word.contains(LINE_ENDS) => vec![parts(&LINE_ENDS)],
+        None if text.contains('\n')
+            && parts(&[',']).iter().any(|it| it.parse::<f64>().is_err()) =>
+        {
+            vec![parts(&LINE_ENDS), parts(&[','])]
         }
-    }
+        None => vec![parts(&[','])],
+    };
+    all.into_iter()
 }
 
 fn is_date(text: &str) -> bool {

@@ -4,10 +4,10 @@ mod forms;
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use crate::definition::{Definition, Form, Param, ParamType};
-use crate::expression::long;
+use crate::definition::{Declared, Definition, FORMAT_1, Form, Param, ParamType};
+use crate::expression::{long, typed};
 use crate::suggest::hint;
 
 /// Maximum size of all parameter values together, as JSON, in bytes.
@@ -34,7 +34,7 @@ pub enum ParamError {
     #[error("cannot set the parameter {name:?} to {got}: it must be {wanted}")]
     Type {
         name: String,
-        wanted: &'static str,
+        wanted: String,
         /// The value as JSON, shortened.
         got: String,
     },
@@ -47,7 +47,7 @@ pub enum ParamError {
 /// Returns the values of all parameters of `definition`: those in `given`, and defaults for the
 /// rest.
 ///
-/// Values from a command line are strings. They are converted to the type of their parameter.
+/// Each value gets the type of its parameter here, wherever it comes from.
 pub fn bind(
     definition: &Definition,
     given: BTreeMap<String, Value>,
@@ -68,18 +68,7 @@ pub fn bind(
     let mut given = given;
     let mut bound = BTreeMap::new();
     for param in &definition.params {
-        let value = match (given.remove(&param.name), &param.default) {
-            (Some(value), _) => convert(param, value)?,
-            (None, Some(default)) => default.clone(),
-            (None, None) if param.optional.is_some() => Value::Null,
-            (None, None) => {
-                return Err(ParamError::Missing {
-                    workflow: definition.name.clone(),
-                    name: param.name.clone(),
-                    wanted: param.kind.describe(),
-                });
-            }
-        };
+        let value = value_of(definition, param, given.remove(&param.name))?;
         bound.insert(param.name.clone(), value);
     }
     let bytes = serde_json::to_vec(&bound).map_or(usize::MAX, |json| json.len());
@@ -89,26 +78,103 @@ pub fn bind(
     Ok(bound)
 }
 
-/// Returns a warning for each given string that has not become a value of the declared type.
-pub fn warnings(definition: &Definition, bound: &BTreeMap<String, Value>) -> Vec<String> {
-    let warning = |param: &Param| {
-        let (declared, value) = (param.declared.as_ref()?, bound.get(&param.name)?);
-        (param.default.as_ref() != Some(value) && declared.form.has_stray_text(value)).then(|| {
-            let shown: String = value.to_string().chars().filter(|it| !it.is_control()).take(60).collect();
-            format!(
-                "the parameter {:?} stays {shown}, and is not converted to {}; correct the value or the annotation",
-                param.name,
-                declared.name.replace(char::is_control, " ")
-            )
-        })
-    };
-    definition.params.iter().filter_map(warning).collect()
+/// Returns the values of the parameters that need none.
+pub fn defaults(definition: &Definition) -> BTreeMap<String, Value> {
+    let default = |it: &Param| Some((it.name.clone(), value_of(definition, it, None).ok()?));
+    definition.params.iter().filter_map(default).collect()
 }
 
-fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
-    let declared = param.declared.as_ref().zip(value.as_str());
-    if let Some(read) = declared.and_then(|(it, text)| it.form.read(text)) {
-        return Ok(read);
+fn value_of(
+    definition: &Definition,
+    param: &Param,
+    given: Option<Value>,
+) -> Result<Value, ParamError> {
+    let has_types = param.declared.is_some() && definition.format > FORMAT_1;
+    let mut value = match (given, &param.default) {
+        (Some(value), _) => convert(param, value)?,
+        (None, Some(default)) if has_types => convert(param, default.clone())?,
+        (None, Some(default)) => default.clone(),
+        (None, None) if param.optional.is_some() => Value::Null,
+        (None, None) => {
+            return Err(ParamError::Missing {
+                workflow: definition.name.clone(),
+                name: param.name.clone(),
+                wanted: param.kind.describe(),
+            });
+        }
+    };
+    if has_types {
+        hide_objects(&mut value);
+    }
+    Ok(value)
+}
+
+/// Turns dates, enums, paths, tuples and sets into [values with types](typed), so that programs and expressions get their
+/// text or their items.
+fn hide_objects(value: &mut Value) {
+    const KINDS: [&str; 7] = [
+        "date",
+        "datetime",
+        "enum",
+        "path",
+        "tuple",
+        "set",
+        "frozenset",
+    ];
+    let tag = value.as_object().filter(|it| it.len() == 1);
+    let tag = tag.and_then(|it| it.get("$python")?.as_object());
+    let is_known = |it: &&Map<_, Value>| {
+        KINDS
+            .iter()
+            .any(|kind| it.get("type").is_some_and(|it| it == kind))
+    };
+    if let Some(mut tag) = tag.filter(is_known).cloned() {
+        let mut inner = tag.shift_remove("value").unwrap_or_default();
+        hide_objects(&mut inner);
+        *value = typed::with_type(inner, tag.into());
+    } else if let Value::Array(items) = value {
+        items.iter_mut().for_each(hide_objects);
+    } else if let Value::Object(fields) = value
+        && !fields.keys().any(|it| it.starts_with('$'))
+    {
+        fields.values_mut().for_each(hide_objects);
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text.chars()
+        .filter(|it| !it.is_control())
+        .take(60)
+        .collect()
+}
+
+/// Returns a given value with the type of its parameter.
+pub fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
+    let wrong = |wanted: String| ParamError::Type {
+        name: param.name.clone(),
+        wanted,
+        got: shortened(&typed::plain(&value).to_string()),
+    };
+    if let Some(Declared { name, form }) = &param.declared {
+        let is_default = |it: &Value| {
+            param
+                .default
+                .as_ref()
+                .map_or(it.is_null() && param.optional.is_some(), |default| {
+                    default == it
+                })
+        };
+        let fitting = value
+            .as_str()
+            .map_or_else(|| form.fit(&value), |it| form.read(it));
+        return fitting
+            .or_else(|| is_default(&value).then(|| value.clone()))
+            .ok_or_else(|| {
+                let advice = form
+                    .advice(&value)
+                    .map_or_else(String::new, |it| format!("; {it}"));
+                wrong(format!("of the type {}{advice}", shortened(name)))
+            });
     }
     let kind = param.optional.unwrap_or(param.kind);
     if kind.holds(&value) {
@@ -119,9 +185,7 @@ fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
             ParamType::Bool if text.eq_ignore_ascii_case("true") => Some(Value::Bool(true)),
             ParamType::Bool if text.eq_ignore_ascii_case("false") => Some(Value::Bool(false)),
             ParamType::Float => Form::Float.read(text),
-            ParamType::List if !text.trim_start().starts_with(['[', '{']) => {
-                Some(separated(param, text))
-            }
+            ParamType::List if !text.trim_start().starts_with(['[', '{']) => separated(param, text),
             ParamType::Int | ParamType::List => serde_json::from_str(text.trim()).ok(),
             _ => None,
         },
@@ -129,27 +193,40 @@ fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
     };
     read.filter(|read| kind.holds(read))
         .or_else(|| param.optional.map(|_| value.clone()))
-        .ok_or_else(|| ParamError::Type {
-            name: param.name.clone(),
-            wanted: match param.kind {
+        .ok_or_else(|| {
+            let wanted = match param.kind {
                 ParamType::List if value.is_string() => {
-                    r#"a list like a,b or, in JSON with double quotes, ["a", "b"]"#
+                    r#"a list like a,b or, in JSON with double quotes and without comments, ["a", "b"]"#
                 }
                 kind => kind.describe(),
-            },
-            got: value.to_string().chars().take(60).collect(),
+            };
+            wrong(wanted.to_owned())
         })
 }
 
 /// Reads a list like `a,b`. Its items are numbers if all of them are, unless the default has texts.
-fn separated(param: &Param, text: &str) -> Value {
-    let items = text.split(',').map(str::trim);
-    let items: Vec<&str> = items.filter(|item| !item.is_empty()).collect();
-    let first = param.default.as_ref().and_then(|default| default.get(0));
-    let number = |item: &&str| serde_json::from_str(item).ok().filter(Value::is_number);
+fn separated(param: &Param, text: &str) -> Option<Value> {
+    let items = forms::splits(text).next()?;
+    let first = param.default.as_ref().map(typed::plain);
+    let has_texts = first.is_some_and(|it| it[0].is_string());
+    let number = |item: &String| serde_json::from_str(item).ok().filter(Value::is_number);
     let numbers: Option<Value> = items.iter().map(number).collect();
-    let numbers = numbers.filter(|_| !first.is_some_and(Value::is_string));
-    numbers.unwrap_or_else(|| items.into())
+    Some(
+        numbers
+            .filter(|_| !has_texts)
+            .unwrap_or_else(|| items.into()),
+    )
+}
+
+/// What a parameter gets of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileAs {
+    File,
+    /// The text `@FILE` itself.
+    Name,
+    Text,
+    /// Its text, in which a line is an item.
+    Lines,
 }
 
 impl Param {
@@ -157,11 +234,25 @@ impl Param {
     pub fn is_required(&self) -> bool {
         self.default.is_none() && self.optional.is_none()
     }
+
+    /// Returns what `@FILE` means for it.
+    pub fn file_as(&self) -> FileAs {
+        let declared = self.declared.as_ref().map(|it| it.form.inner());
+        match (declared, self.optional.unwrap_or(self.kind)) {
+            (Some(Form::String), _) | (None, ParamType::String) => FileAs::Name,
+            (Some(Form::List(_) | Form::Items(_)), _) | (None, ParamType::List) => FileAs::Lines,
+            (Some(Form::Any | Form::Path | Form::OneOf(_)), _) | (None, ParamType::Any) => {
+                FileAs::File
+            }
+            _ => FileAs::Text,
+        }
+    }
 }
 
 impl ParamType {
     /// Returns whether `value` has this type.
     pub fn holds(self, value: &Value) -> bool {
+        let value = typed::open(value).map_or(value, |it| it.0);
         match self {
             Self::String => value.is_string(),
             Self::Int => value.is_i64() || value.is_u64(),
@@ -194,6 +285,7 @@ mod tests {
 
     fn workflow(params: &[(&str, ParamType, Option<Value>)]) -> Definition {
         let params = params.iter().map(|(name, kind, default)| Param {
+            is_given: false,
             name: (*name).to_owned(),
             kind: *kind,
             default: default.clone(),

@@ -383,10 +383,7 @@ fn enter(records: &mut dyn RecordsMut, instance: &Instance, group: &GroupProgres
     if let GroupProgress::ForEach(progress) = group {
         let before = state::group(records, instance)
             .filter(|record| counts(records, instance.node, record.generation, generation))
-            .and_then(|record| match record.kind {
-                GroupProgress::ForEach(before) => before.total,
-                _ => None,
-            });
+            .and_then(|record| record.kind.as_loop()?.total);
         let (before, total) = (
             u64::from(before.unwrap_or(0)),
             u64::from(progress.total.unwrap_or(0)),

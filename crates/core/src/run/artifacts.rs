@@ -1,7 +1,9 @@
 //! Finds the artifacts that an attempt reads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::gathered::Gathered;
+use super::params::Params;
 use super::{LaunchKind, LaunchSpec};
 use crate::expression::{ArtifactRef, Piece, ResolvedText};
 
@@ -11,6 +13,13 @@ impl LaunchSpec {
     #[must_use]
     pub fn artifacts(&self) -> Vec<ArtifactRef> {
         self.artifacts_without(&[])
+    }
+
+    /// Returns the results of loops that the attempt gets by reference.
+    #[must_use]
+    pub fn gathered(&self) -> BTreeSet<Gathered> {
+        let all = [&self.inputs, &self.items].map(Params::gathered);
+        all.into_iter().flatten().collect()
     }
 
     /// Returns the artifacts without those that only the unused parameters have.
@@ -30,8 +39,8 @@ impl LaunchSpec {
             .params
             .with_artifacts()
             .filter(|(name, _)| !left_out.contains(name));
-        let values = self.inputs.values().chain(params.map(|(_, value)| value));
-        for value in values.chain(self.items.values()) {
+        let (inputs, items) = (self.inputs.with_artifacts(), self.items.with_artifacts());
+        for (_, value) in inputs.chain(params).chain(items) {
             ArtifactRef::each_in(value, &mut add);
         }
         let texts = self.kind.texts().into_iter().chain(self.env.values());

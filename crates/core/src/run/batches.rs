@@ -38,10 +38,7 @@ pub(super) fn params(plan: &Plan, node: NodeId, header: &RunHeader) -> Params {
     if divided.is_empty() {
         return header.params.clone();
     }
-    let kept = header.params.iter();
-    kept.filter(|(name, _)| !divided.contains(&name.as_str()))
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect()
+    header.params.only(|name| !divided.contains(&name)).into()
 }
 
 fn divided_param<'p>(plan: &'p Plan, items: &Items) -> Option<&'p str> {

@@ -16,7 +16,7 @@ use super::scope::Scope;
 use super::state::{group, header, journal, summary};
 use super::takeover::takes_over;
 use super::undone;
-use crate::definition::Definition;
+use crate::definition::{Callee, Definition};
 use crate::ids::{Attempt, Instance, NodeId};
 use crate::units::Timestamp;
 
@@ -210,7 +210,7 @@ pub fn with_callees(definition: &Definition, records: &dyn Records) -> Option<De
         let Record::Callee(callee) = &*records.get(&RecordKey::Callee(number))? else {
             return None;
         };
-        definition.add_callee(serde_json::from_str(&callee.nodes).ok()?);
+        definition.add_callee(Callee::from_stored(&callee.nodes).ok()?);
     }
     Some(definition)
 }
@@ -218,7 +218,7 @@ pub fn with_callees(definition: &Definition, records: &dyn Records) -> Option<De
 fn activity(plan: &Plan, records: &dyn Records) -> Activity {
     let mut activity = Activity::default();
     let steps = plan.definition().steps();
-    for (node, _) in steps.filter(|(_, it)| it.kind.has_task() && !it.options.dynamic) {
+    for (node, _) in steps.filter(|(_, it)| it.kind.has_task() && it.dynamic.is_none()) {
         let summary = summary(records, node);
         activity.queued += summary.count(StepState::Requested);
         activity.running += summary.count(StepState::Running);

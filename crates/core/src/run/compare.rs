@@ -19,6 +19,7 @@ use super::records::Records;
 use super::scope::Scope;
 use super::state::{State, header, summary};
 use crate::definition::{Step, StepKind};
+use crate::expression::typed;
 use crate::expression::{ArtifactRef, Reference};
 use crate::ids::{Instance, IterPath, NodeId};
 
@@ -143,8 +144,8 @@ pub fn facts(plan: &Plan, records: &dyn Records, steps: &[StepAt]) -> Vec<Fact> 
         if let Some(version) = header.version {
             add(FactKind::Version, "version", version.to_string());
         }
-        for (name, value) in header.params.iter() {
-            add(FactKind::Parameter, name, value_text(value));
+        for (name, value) in header.params.decoded().iter() {
+            add(FactKind::Parameter, name, value_text(&typed::plain(value)));
         }
     }
     for at in steps {
@@ -192,7 +193,7 @@ pub fn facts(plan: &Plan, records: &dyn Records, steps: &[StepAt]) -> Vec<Fact> 
 /// Returns what the author wrote for a step, except its resources.
 fn settings(step: &Step) -> BTreeMap<String, String> {
     /// Fields without a meaning for the execution, and fields that are added below.
-    const OTHERS: [&str; 8] = [
+    const OTHERS: [&str; 10] = [
         "name",
         "title",
         "kind",
@@ -201,21 +202,16 @@ fn settings(step: &Step) -> BTreeMap<String, String> {
         "inputs",
         "produces",
         "resources",
+        "image",
+        "used_again",
     ];
-    let templates = step.templates().into_iter();
+    let templates = step
+        .templates()
+        .into_iter()
+        .filter(|it| it.0 != "used_again");
     let mut settings: BTreeMap<String, String> = templates
         .map(|(name, template)| (name, value_text(&Value::String(template.0.clone()))))
         .collect();
-    let mut options = BTreeMap::new();
-    step.options.add_to(
-        &mut options,
-        &value_text(&crate::definition::ProcessOptions::ON.into()),
-    );
-    settings.extend(
-        options
-            .into_iter()
-            .map(|(name, value)| (format!("env.{name}"), value)),
-    );
     if let Ok(Value::Object(fields)) = serde_json::to_value(step) {
         for (name, value) in fields {
             let name = match name.as_str() {
@@ -226,7 +222,7 @@ fn settings(step: &Step) -> BTreeMap<String, String> {
             settings.insert(name, value_text(&value));
         }
     }
-    settings.insert("kind".to_owned(), step.function_name().to_owned());
+    settings.insert("kind".to_owned(), step.label().to_owned());
     match &step.kind {
         StepKind::Workflow { definition, .. } => {
             let definition = serde_json::to_string(definition).unwrap_or_default();
@@ -270,8 +266,7 @@ fn inputs(
         .filter(|reference| !matches!(reference.root.as_str(), "params" | "run"))
         .collect();
     let scope = Scope::new(plan, records, instance);
-    let mut inputs: BTreeMap<String, Value> =
-        scope.items().unwrap_or_default().into_iter().collect();
+    let mut inputs: BTreeMap<String, Value> = typed::all_plain(scope.items().unwrap_or_default());
     let Ok(Value::Object(mut context)) = scope.context(&references) else {
         return inputs;
     };

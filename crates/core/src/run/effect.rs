@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::params::Params;
 use super::record::AttemptPlacement;
 use super::result::ResultKey;
-use crate::definition::{Definition, ProcessOptions};
+use crate::definition::{Definition, Dynamic, ProcessOptions, Workdir};
 use crate::expression::{ArtifactRef, Expression, ResolvedText};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::matching::{Gang, Spread};
@@ -80,29 +80,46 @@ pub struct LaunchSpec {
     pub resumes_trial: bool,
     pub task: TaskId,
     pub kind: LaunchKind,
-    /// The function of the workflow language that created the step, for display.
-    #[serde(rename = "flavour")]
-    pub function: String,
-    /// Additional environment variables.
+    #[serde(default, skip_serializing_if = "Role::is_usual")]
+    pub role: Role,
+    /// Only set within a message, where it marks the format of release 0.6.
+    #[serde(default, rename = "flavour", skip_serializing_if = "Option::is_none")]
+    pub old_role: Option<String>,
+    /// The variables of the user, and the values in a shell command.
     pub env: BTreeMap<String, ResolvedText>,
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "ProcessOptions::is_default")]
     pub options: ProcessOptions,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workdir: Option<Workdir>,
+    /// Set if the container runs a command line of the workflow, and not the program of its image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<ResolvedText>,
+    /// For the function of a dynamic workflow: its settings, and the time of its run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dynamic: Option<(Dynamic, ResolvedText)>,
+    /// See [`Step::used_again`](crate::definition::Step::used_again).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_again: Option<ResolvedText>,
+    /// The task's share of the idle cores. The broker adds it. `None`: its request decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub threads: Option<u64>,
     /// Whether the step has further variables with the values of secrets. The executor fetches them,
     /// because the resource manager may show this description.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uses_secrets: bool,
     /// The values behind `MESON_INPUT_<NAME>`. The executor stores artifacts under a local path,
     /// and other values in a JSON file.
-    #[serde(with = "crate::json")]
-    pub inputs: BTreeMap<String, Value>,
+    pub inputs: Params,
+    /// Whether the process reads and writes values with their [types](crate::expression::typed).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_types: bool,
     /// Values for `MESON_PARAM_<NAME>`.
     pub params: Params,
     /// The parameters with artifacts that the code of a function does not name. It gets no copy of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unused_params: Vec<String>,
     /// Values for `MESON_ITEM_<NAME>`.
-    #[serde(with = "crate::json")]
-    pub items: BTreeMap<String, Value>,
+    pub items: Params,
     /// Outputs that the process must write.
     pub outputs: Vec<String>,
     /// Artifacts that the process must write.
@@ -143,6 +160,9 @@ pub struct LaunchSpec {
     /// An attempt without a line, metric or checkpoint for this time fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_silence: Option<Duration>,
+    /// Set for a step `external` that has `wait` or `marker`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited: Option<Awaited>,
     /// When the step should be finished.
     pub deadline: Option<Timestamp>,
     /// The owner for quotas and fair shares.
@@ -151,6 +171,26 @@ pub struct LaunchSpec {
     pub region: String,
     /// Empty: the default pool of the region.
     pub pool: String,
+}
+
+/// The tasks for which an executor does more than to start their program.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    #[default]
+    Usual,
+    /// It needs `spark-sql`.
+    Hive,
+    /// It installs packages, so it needs uv.
+    Installer,
+    /// It reads the stamps of outside paths, without a process.
+    Check,
+}
+
+impl Role {
+    fn is_usual(&self) -> bool {
+        *self == Self::Usual
+    }
 }
 
 /// A committed checkpoint.
@@ -202,4 +242,11 @@ pub enum LaunchKind {
     /// See [`Command::Function`](crate::definition::Command::Function).
     #[serde(skip)]
     Function(Vec<ResolvedText>),
+}
+
+/// When external data is complete.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Awaited {
+    /// A file in it. `None`: any file.
+    pub marker: Option<String>,
 }

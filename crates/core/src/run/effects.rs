@@ -30,7 +30,7 @@ pub fn effects(plan: &Plan, records: &dyn Records, events: &[RunEvent]) -> Vec<E
             RunEvent::AttemptStarted {
                 instance, attempt, ..
             } if step_record(records, instance)
-                .is_some_and(|record| is_under_way(&record, *attempt)) =>
+                .is_some_and(|record| record.is_in_attempt(*attempt)) =>
             {
                 effects.push(start(plan, instance, *attempt, None));
             }
@@ -176,10 +176,6 @@ fn recover_step(
             at,
         });
     }
-}
-
-fn is_under_way(record: &StepRecord, attempt: Attempt) -> bool {
-    record.attempt == attempt && record.phase == StepPhase::Attempt
 }
 
 fn start(

@@ -390,6 +390,17 @@ pub enum LateReport {
 }
 
 impl RunEvent {
+    /// Returns the end of a step that has neither outputs nor a failure.
+    pub(super) fn bare_end(instance: Instance, state: StepState, at: Timestamp) -> Self {
+        Self::StepEnded {
+            instance,
+            state,
+            failure: None,
+            outputs: BTreeMap::new(),
+            at,
+        }
+    }
+
     pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
         encode("an event of a run", self)
     }

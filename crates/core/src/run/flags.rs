@@ -24,7 +24,7 @@ pub fn of(definition: &Definition) -> Flags {
     }
 }
 
-/// Reads `--lr 0.1`, `--lr=0.1`, `lr=0.1` and `--fast`, also in the text after `sh -c`. The last value counts.
+/// Reads `--lr 0.1`, `--lr=0.1`, `lr=0.1`, `--layers 64 128` and `--fast`, also in the text after `sh -c`. The last value counts.
 fn parse(command: &[&str]) -> Flags {
     let mut words = Vec::new();
     for (position, word) in command.iter().enumerate() {
@@ -40,10 +40,17 @@ fn parse(command: &[&str]) -> Flags {
     let (mut flags, mut words) = (Flags::new(), words.into_iter().skip(script + 1).peekable());
     while let Some(word) = words.next() {
         let (name, value) = match word.split_once('=') {
-            Some(parts) => parts,
+            Some((name, value)) => (name, value.to_owned()),
             None if is_flag(word) => {
                 let is_value = |it: &&str| !is_flag(it) && !it.starts_with(['&', '|', '>', ';']);
-                (word, words.next_if(is_value).unwrap_or("true"))
+                let first = words.next_if(is_value).unwrap_or("true");
+                let mut value = first.to_owned();
+                while !value.ends_with(';')
+                    && let Some(more) = words.next_if(|it| is_value(it) && !it.contains(['=', '>']))
+                {
+                    value.extend([" ", more]);
+                }
+                (word, value)
             }
             None => continue,
         };
@@ -55,7 +62,7 @@ fn parse(command: &[&str]) -> Flags {
         // A trial of a search has its values as variables of the loop.
         let is_known = !value.contains("${{") && name.len() + value.len() <= MAX_TAG_BYTES;
         if is_name && is_known && (flags.len() < MAX_FLAGS || flags.contains_key(&name)) {
-            flags.insert(name, value.to_owned());
+            flags.insert(name, value);
         }
     }
     flags
@@ -70,9 +77,27 @@ fn is_flag(word: &str) -> bool {
 }
 
 impl RunHeader {
-    /// Returns the flags with numbers and truth values as such. A run from before cluster version 6 has them only in its tag.
+    /// Returns the flags as they were written. One is a number or a truth value only if JSON writes it in the same way.
     #[must_use]
     pub fn flags(&self) -> BTreeMap<String, Value> {
+        let shown = |text: String| {
+            let value = typed(&text);
+            let is_same = value.to_string().as_str() == text.as_str();
+            if is_same { value } else { text.into() }
+        };
+        let all = self.written_flags().into_iter();
+        all.map(|(name, it)| (name, shown(it))).collect()
+    }
+
+    /// Returns the flags for a filter, to which `1e-3` and `007` are numbers.
+    #[must_use]
+    pub fn compared_flags(&self) -> BTreeMap<String, Value> {
+        let all = self.written_flags().into_iter();
+        all.map(|(name, it)| (name, typed(&it))).collect()
+    }
+
+    /// A run from before cluster version 6 has them only in its tag.
+    fn written_flags(&self) -> Flags {
         let of_tag = |command: &String| {
             let mut words = Vec::from_iter(command.split(' ').map(|it| it.trim_matches('\'')));
             if command.ends_with("...") {
@@ -82,19 +107,16 @@ impl RunHeader {
             }
             parse(&words)
         };
-        let flags = match self.tags.get("command") {
-            Some(command) if self.flags.is_empty() && self.params.iter().next().is_none() => {
-                of_tag(command)
-            }
+        match self.tags.get("command") {
+            Some(command) if self.flags.is_empty() && self.params.is_empty() => of_tag(command),
             _ => self.flags.clone(),
-        };
-        (flags.into_iter().map(|(name, it)| (name, typed(it)))).collect()
+        }
     }
 }
 
-fn typed(text: String) -> Value {
+fn typed(text: &str) -> Value {
     let number = text.parse::<f64>().ok().filter(|it| it.is_finite());
-    match (text.as_str(), text.parse::<i64>(), number) {
+    match (text, text.parse::<i64>(), number) {
         ("true" | "True", ..) => true.into(),
         ("false" | "False", ..) => false.into(),
         (_, Ok(integer), _) => integer.into(),
@@ -109,7 +131,7 @@ mod tests {
 
     #[test]
     fn flags_of_usual_commands_are_found() {
-        let cases: [(&[&str], &str); 6] = [
+        let cases: [(&[&str], &str); 7] = [
             (
                 &["python", "-u", "a.py", "--lr", "0.1", "--fast", "--lr=2"],
                 "fast=true lr=2",
@@ -127,6 +149,12 @@ mod tests {
                 "fast=true lr=3",
             ),
             (&["make", "train", "N=3"], "N=3"),
+            (
+                &[
+                    "python", "a.py", "--layers", "64", "128", "--id", "007", "n=1",
+                ],
+                "id=007 layers=64 128 n=1",
+            ),
             (&["python", "a.py", "--lr=${{ lr }}", "--", "a b=c"], ""),
         ];
         for (command, expected) in cases {

@@ -48,6 +48,8 @@ pub enum Input {
         instance: Instance,
         doubts: Vec<String>,
     },
+    /// Precedes the end of a promotion that has not moved its alias. It only adds a warning to the run.
+    Noted { instance: Instance, note: String },
     /// The broker queued the attempt's request.
     Requested {
         instance: Instance,
@@ -208,6 +210,18 @@ pub struct Judged {
 }
 
 impl Input {
+    /// Returns the end of an attempt that no executor has measured or observed.
+    #[must_use]
+    pub fn ended(instance: Instance, attempt: Attempt, outcome: Outcome) -> Self {
+        Self::Ended {
+            instance,
+            attempt,
+            outcome,
+            usage: None,
+            reads: None,
+        }
+    }
+
     /// Returns a retry that overrules no verdict.
     #[must_use]
     pub fn retry(from: Option<NodeId>, after: Option<u32>) -> Self {

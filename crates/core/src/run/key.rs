@@ -206,34 +206,30 @@ impl RecordKey {
         let (words, []) = rest.as_chunks() else {
             return None;
         };
-        let mut numbers: Vec<u32> = words.iter().copied().map(u32::from_be_bytes).collect();
-        let bare = numbers.is_empty();
-        let instance = |numbers: Vec<u32>| {
+        let numbers: Vec<u32> = words.iter().copied().map(u32::from_be_bytes).collect();
+        let instance = |numbers: &[u32]| {
             let (&node, path) = numbers.split_first()?;
             Some(Instance::new(NodeId(node), IterPath(path.into())))
         };
-        match tag {
-            0 if bare => Some(Self::Header),
-            1 if bare => Some(Self::Status),
-            2 if bare => Some(Self::Resets),
-            3 if numbers.len() == 1 => Some(Self::Summary(NodeId(numbers[0]))),
-            4 => instance(numbers).map(Self::Instance),
-            5 => instance(numbers).map(Self::Outputs),
-            6 => {
-                let chunk = numbers.pop()?;
-                Some(Self::Items(instance(numbers)?, chunk))
-            }
-            7 => instance(numbers).map(Self::Live),
-            8 => instance(numbers).map(Self::Todo),
-            9 if numbers.len() == 1 => Some(Self::Samples(NodeId(numbers[0]))),
-            10 if bare => Some(Self::PartialRetries),
-            11 => instance(numbers).map(Self::Edges),
-            12 if bare => Some(Self::Journal),
-            13 if numbers.len() == 1 => Some(Self::Entry(numbers[0])),
-            14 if numbers.len() == 1 => Some(Self::Callee(numbers[0])),
-            15 => instance(numbers).map(Self::Cause),
-            16 => instance(numbers).map(Self::Reads),
-            17 if bare => Some(Self::Outdated),
+        match (tag, numbers.as_slice()) {
+            (0, []) => Some(Self::Header),
+            (1, []) => Some(Self::Status),
+            (2, []) => Some(Self::Resets),
+            (3, [node]) => Some(Self::Summary(NodeId(*node))),
+            (4, at) => instance(at).map(Self::Instance),
+            (5, at) => instance(at).map(Self::Outputs),
+            (6, [at @ .., chunk]) => Some(Self::Items(instance(at)?, *chunk)),
+            (7, at) => instance(at).map(Self::Live),
+            (8, at) => instance(at).map(Self::Todo),
+            (9, [node]) => Some(Self::Samples(NodeId(*node))),
+            (10, []) => Some(Self::PartialRetries),
+            (11, at) => instance(at).map(Self::Edges),
+            (12, []) => Some(Self::Journal),
+            (13, [number]) => Some(Self::Entry(*number)),
+            (14, [number]) => Some(Self::Callee(*number)),
+            (15, at) => instance(at).map(Self::Cause),
+            (16, at) => instance(at).map(Self::Reads),
+            (17, []) => Some(Self::Outdated),
             _ => None,
         }
     }

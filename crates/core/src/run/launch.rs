@@ -7,14 +7,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::batches;
-use super::effect::{Checkpoint, LaunchKind, LaunchSpec, ResolvedArtifact};
+use super::effect::{Checkpoint, LaunchKind, LaunchSpec, ResolvedArtifact, Role};
+use super::params::Params;
 use super::plan::Plan;
 use super::record::{RunHeader, RunStatus, StepPhase, StepRecord};
 use super::records::Records;
 use super::result::Reuse;
 use super::scope::Scope;
 use super::state::{header, status, step_record};
-use crate::definition::{Batching, Command, PASS_VALUE, Step, StepKind};
+use crate::definition::{
+    Batching, Command, EARLIER_FILES, Program, SCHEDULED_TIME, Script, Step, StepKind,
+};
 use crate::expression::{CompiledTemplate, EvalError, Piece, ResolvedText, ShellText, Template};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::owner::Owner;
@@ -30,6 +33,23 @@ const DERIVED_ID_DIGITS: usize = 32;
 /// Returns the description of an attempt for the executor. An error is caused by the step, so
 /// another attempt would fail too.
 pub fn launch_spec(
+    plan: &Plan,
+    records: &dyn Records,
+    instance: &Instance,
+    attempt: Attempt,
+) -> Result<LaunchSpec, EvalError> {
+    let mut spec = spec_without_values(plan, records, instance, attempt)?;
+    let scope = Scope::new(plan, records, instance);
+    let resolver = Resolver { plan, scope };
+    if let Some(step) = plan.step(instance.node) {
+        spec.inputs = resolver.inputs(step)?.into();
+    }
+    spec.items = resolver.scope.items()?.into_iter().collect();
+    Ok(spec)
+}
+
+/// Does the same without the inputs and loop variables. A waiting attempt does not need them.
+pub fn spec_without_values(
     plan: &Plan,
     records: &dyn Records,
     instance: &Instance,
@@ -74,6 +94,11 @@ pub fn launch_spec(
             "{id} is only an id of {name}, and moves no alias; choose another id, and use `promote`"
         )
     }));
+    let text = |it: &Option<Template>| it.as_ref().map(|it| resolver.text(it)).transpose();
+    let dynamic = step
+        .dynamic
+        .clone()
+        .map(|it| resolver.text(&SCHEDULED_TIME).map(|time| (it, time)));
     Ok(LaunchSpec {
         task: TaskId {
             run: header.id.clone(),
@@ -83,9 +108,20 @@ pub fn launch_spec(
             rank: 0,
         },
         kind,
-        function: step.function_name().to_owned(),
+        role: match step.program() {
+            Program::Hive => Role::Hive,
+            _ if step.options.finds_spark => Role::Hive,
+            Program::Install if !step.is_probe() => Role::Installer,
+            _ => Role::Usual,
+        },
+        old_role: None,
         env,
         options: step.options,
+        workdir: step.workdir.clone(),
+        image: text(&step.image)?,
+        dynamic: dynamic.transpose()?,
+        used_again: text(&step.used_again)?,
+        threads: None,
         reports_at_once: step
             .search
             .as_ref()
@@ -95,10 +131,11 @@ pub fn launch_spec(
                 .is_some_and(|it| it.training.is_some() && it.failures.iter().all(|it| *it == 0)),
         notes,
         uses_secrets: !step.secrets.is_empty(),
-        inputs: resolver.inputs(step)?,
+        inputs: Params::default(),
+        keeps_types: plan.keeps_types(step),
         params: batches::params(plan, instance.node, &header),
         unused_params: unused_params(step, &header).unwrap_or_default(),
-        items: resolver.scope.items()?.into_iter().collect(),
+        items: Params::default(),
         outputs: step.outputs.clone(),
         produces,
         resources: allocation.resources,
@@ -120,6 +157,14 @@ pub fn launch_spec(
         ports: Vec::new(),
         timeout: allocation.lasts,
         max_silence: step.max_silence,
+        awaited: match step.command() {
+            Some(Command::External { wait, marker, .. }) if wait.is_some() || marker.is_some() => {
+                Some(super::effect::Awaited {
+                    marker: marker.clone(),
+                })
+            }
+            _ => None,
+        },
         deadline: allocation.deadline,
         owner: allocation.owner,
         region: plan.regions_of(step).first().cloned().unwrap_or_default(),
@@ -129,10 +174,10 @@ pub fn launch_spec(
 
 /// Returns `None` if the submission has not said which parameters a step names.
 fn unused_params(step: &Step, header: &RunHeader) -> Option<Vec<String>> {
-    let StepKind::Command(Command::Function(call)) = &step.kind else {
+    let StepKind::Command(Command::Function(function)) = &step.kind else {
         return None;
     };
-    let used = header.code.get(&call.first()?.0)?.parameters.as_ref()?;
+    let used = header.code.get(&function.target.0)?.parameters.as_ref()?;
     let names = header.params.with_artifacts().map(|(name, _)| name);
     Some(
         names
@@ -309,16 +354,23 @@ impl Resolver<'_> {
             .collect()
     }
 
-    /// Adds to `env` the variables through which a shell gets values.
+    /// Returns the command line of a process. Adds to `env` the variables through which a shell gets values.
     fn argv(
         &self,
-        step: &Step,
-        words: &[Template],
+        command: &Command,
         env: &mut BTreeMap<String, ResolvedText>,
     ) -> Result<Vec<ResolvedText>, EvalError> {
+        let Command::Script(Script {
+            argv: words,
+            shell_words,
+            optional_words,
+        }) = command
+        else {
+            return self.list(&command.argv().unwrap_or_default());
+        };
         let mut argv = Vec::new();
         for (position, word) in words.iter().enumerate() {
-            let text = if step.is_shell_word(position) {
+            let text = if shell_words.contains(&position) {
                 let ShellText { text, variables } = self.shell(word)?;
                 env.extend(variables);
                 text
@@ -326,7 +378,7 @@ impl Resolver<'_> {
                 self.text(word)?
             };
             let is_empty = |it: &Piece| matches!(it, Piece::Text(text) if text.is_empty());
-            if !(step.is_optional_word(position) && text.0.iter().all(is_empty)) {
+            if !(optional_words.contains(&position) && text.0.iter().all(is_empty)) {
                 argv.push(text);
             }
         }
@@ -357,7 +409,15 @@ impl Resolver<'_> {
         let is_join = Batching::of(step) == Some(Batching::Join);
         let input = |(name, template): (&String, &Template)| {
             if !is_join || name != Batching::Join.input() {
-                return Ok((name.clone(), self.value(template)?));
+                let compiled = self
+                    .plan
+                    .template(template)
+                    .filter(|_| name != EARLIER_FILES);
+                let value = match compiled.and_then(CompiledTemplate::as_expression) {
+                    Some(expression) => self.scope.passed_on(expression)?,
+                    None => self.value(template)?,
+                };
+                return Ok((name.clone(), value));
             }
             let (records, at) = self.scope.place();
             let page = match batches::page(self.plan, records, at)? {
@@ -404,14 +464,6 @@ impl Resolver<'_> {
         step: &Step,
         env: &mut BTreeMap<String, ResolvedText>,
     ) -> Result<LaunchKind, EvalError> {
-        if let Some((image, argv)) = step.in_image() {
-            return Ok(LaunchKind::Docker {
-                image: self.plain(image)?,
-                args: Vec::new(),
-                entrypoint: Some(self.argv(step, &argv, env)?),
-                mounts: Vec::new(),
-            });
-        }
         Ok(match &step.kind {
             // These steps are never launched. This command has no effect.
             StepKind::Noop
@@ -425,10 +477,16 @@ impl Resolver<'_> {
                 env.extend(variables);
                 LaunchKind::Shell(text)
             }
-            StepKind::Command(Command::Argv(argv)) => LaunchKind::Argv(self.argv(step, argv, env)?),
-            StepKind::Command(Command::Function(call)) => LaunchKind::Function(self.list(call)?),
-            StepKind::Command(Command::Batches(job)) => LaunchKind::Argv(self.list(&job.argv())?),
-            StepKind::Command(Command::Passing) => LaunchKind::Argv(self.list(&PASS_VALUE)?),
+            StepKind::Command(command) if let Some(image) = &step.image => LaunchKind::Docker {
+                image: self.plain(image)?,
+                args: Vec::new(),
+                entrypoint: Some(self.argv(command, env)?),
+                mounts: Vec::new(),
+            },
+            StepKind::Command(Command::Function(it)) => {
+                LaunchKind::Function(self.list(&it.words())?)
+            }
+            StepKind::Command(command) => LaunchKind::Argv(self.argv(command, env)?),
             StepKind::Docker {
                 image,
                 args,

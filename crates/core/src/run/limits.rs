@@ -23,11 +23,17 @@ pub const KILLS: usize = 256;
 pub const OUTPUT_BYTES: Bytes = Bytes(64 << 10);
 /// Maximum size of all outputs of a step, as JSON.
 pub const OUTPUTS_BYTES: Bytes = Bytes(256 << 10);
-/// Maximum size of the outputs that one expression reads from all iterations of a loop, as JSON.
+/// The results of a loop above this size are [passed by reference](super::gathered). A single output always fits.
+pub const INLINE_BYTES: usize = (64 << 10) + 8;
+
+/// A loop over such results stores an item by reference if it needs more [memory](crate::json::memory) than this.
+pub const INLINE_ITEM_MEMORY: usize = 1 << 10;
+
+/// Maximum size of the outputs of a loop with which an expression calculates, as JSON.
 pub const GATHERED_BYTES: usize = 4 << 20;
-/// A page of results for `concat` ends when it has this size, as JSON.
+/// A page of results ends when it has this size, as JSON.
 pub const PAGE_BYTES: usize = 256 << 10;
-/// Maximum number of results in such a page.
+/// Maximum number of results in a page for `concat`.
 pub const PAGE_RESULTS: usize = 2_048;
 /// Maximum number of pages. The last one has a reference for each of the others, and must fit into a task (1 MiB).
 pub const PAGES: u32 = 2_500;

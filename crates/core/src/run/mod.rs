@@ -55,13 +55,16 @@ pub mod calls;
 mod cleanup_scope;
 pub mod codec;
 pub mod compare;
+mod context;
 mod decide;
 pub mod effect;
 mod effects;
 pub mod event;
+pub mod facts;
 mod failure;
 pub mod flags;
 mod gate;
+pub mod gathered;
 pub mod input;
 mod invariants;
 pub mod journal;
@@ -74,6 +77,7 @@ pub mod name_key;
 mod origin;
 pub mod outdated;
 mod output_cache;
+pub mod pages;
 mod params;
 mod plan;
 pub mod preview;
@@ -95,15 +99,16 @@ pub mod view;
 
 pub use apply::{apply, create};
 pub use decide::{Rejected, abandon, back_off, decide, decide_at_pace};
-pub use effect::{Checkpoint, Effect, LaunchKind, LaunchSpec, ResolvedArtifact};
+pub use effect::{Awaited, Checkpoint, Effect, LaunchKind, LaunchSpec, ResolvedArtifact, Role};
 pub use effects::{effects, recover};
 pub use event::{LateReport, RunEvent};
 pub use failure::{Failure, FailureCause, FailureClass};
 pub use gate::{AwaitedSignal, Decision, Gate, gate};
+pub use gathered::Gathered;
 pub use input::{Input, Judged, Outcome, Taken};
 pub use key::{Family, RecordKey, Scan};
 pub use launch::ARTIFACT_ID_BYTES;
-pub use launch::{Allocation, allocation, launch_spec};
+pub use launch::{Allocation, allocation, launch_spec, spec_without_values};
 pub use origin::{Origin, RunCode, StepCode};
 pub use output_cache::OutputCache;
 pub use params::Params;
@@ -111,10 +116,11 @@ pub use plan::Plan;
 pub use questions::Questions;
 pub use reads::Reads;
 pub use record::{
-    AttemptPlacement, Pause, Record, RunHeader, RunState, RunStatus, StepState, TaskPlacement,
+    AttemptPlacement, Context, Pause, Record, RunHeader, RunState, RunStatus, StepState,
+    TaskPlacement,
 };
 pub use record::{MAX_TAG_BYTES, MAX_TAGS};
-pub use records::{MemoryRecords, RecordOverlay, Records, RecordsMut};
+pub use records::{MemoryRecords, RecordOverlay, Records, RecordsMut, Replica};
 pub use result::{ResultKey, Reuse, differing};
 pub use reuse::result_key;
 pub use seat::Seat;

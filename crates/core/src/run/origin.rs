@@ -26,6 +26,20 @@ pub struct Origin {
     pub reuse: Vec<String>,
 }
 
+impl Origin {
+    /// Returns the origin that overrules no decision. The admission sets its time.
+    pub fn of(run: RunId) -> Self {
+        Self {
+            run,
+            time: Timestamp::default(),
+            keep_checkpoints: false,
+            changed: None,
+            repeat: Vec::new(),
+            reuse: Vec::new(),
+        }
+    }
+}
+
 /// The code of steps, by `FILE:FUNCTION` or `WORKFLOW/STEP`. A function without an entry depends on each module that it opens.
 pub type RunCode = BTreeMap<String, StepCode>;
 

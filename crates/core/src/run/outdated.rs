@@ -82,6 +82,15 @@ impl Retry<'_> {
                 }
             }
         }
+        for (step, why) in &present.moved {
+            let node = self
+                .plan
+                .step_named(step)
+                .filter(|it| !self.reuse.contains(it));
+            found
+                .outdated
+                .extend(node.map(|it| (it, with_reuse(why, step))));
+        }
         self.add_followers(&state, &calls, &mut found);
         doubts.retain(|it| self.cause_of_repeat(&found, it.0).is_none());
         found.doubts = doubts.into_iter().collect();

@@ -6,12 +6,18 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::Value;
 
+use super::gathered::Gathered;
 use super::limits;
-use crate::ids::Instance;
 
-/// The generation of the run, the step with the common part of the path, and the name of the
-/// output.
-pub(super) type Wanted = (u32, Instance, String);
+/// The generation of the run, the outputs, and their form.
+pub(super) type Wanted = (u32, Gathered, Form);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Form {
+    List,
+    ListOrReference,
+    Digest,
+}
 
 /// Lists of outputs from ended loops, with their sizes. Entries may be dropped at any time.
 #[derive(Debug, Default)]
@@ -46,12 +52,5 @@ impl OutputCache {
 impl Clone for OutputCache {
     fn clone(&self) -> Self {
         Self::default()
-    }
-}
-
-/// The cache does not matter when records are compared.
-impl PartialEq for OutputCache {
-    fn eq(&self, _: &Self) -> bool {
-        true
     }
 }

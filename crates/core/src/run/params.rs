@@ -1,45 +1,117 @@
-//! The parameters of a run. Each attempt gets all of them, so copies share their values and their JSON.
+//! Named values: the parameters of a run, or the inputs and loop variables of an attempt.
+//!
+//! They are JSON text that all copies share. Decoded, a number needs 72 bytes, so large ones are decoded only for a while.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
+use super::gathered::Gathered;
 use super::result::digest;
-use crate::expression::ArtifactRef;
+use crate::expression::{ArtifactRef, typed};
 
-/// Shorter JSON is parsed each time.
-const REMEMBERED_FROM_BYTES: usize = 1 << 10;
+type Values = BTreeMap<String, Value>;
+
+/// Shorter JSON is decoded at once, and stays so.
+const LARGE_BYTES: usize = 1 << 10;
 const REMEMBERED: usize = 4;
 
-/// The parameters that were decoded last. They only save time: equal text gives equal values.
-static DECODED: Mutex<VecDeque<Params>> = Mutex::new(VecDeque::new());
+/// The large values that were received last, and those that were decoded last. They only save time.
+static RECEIVED: Mutex<VecDeque<Params>> = Mutex::new(VecDeque::new());
+static DECODED: Mutex<VecDeque<Arc<Values>>> = Mutex::new(VecDeque::new());
 
 /// Values by name. It is encoded like a map with [`crate::json`].
-#[derive(Clone, Default)]
+///
+/// Used as a map, it keeps the decoded values. A coordinator calls [`Self::decoded`] instead.
+#[derive(Clone)]
 pub struct Params(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    values: BTreeMap<String, Value>,
-    json: OnceLock<String>,
+    json: String,
+    kept: OnceLock<Arc<Values>>,
+    recent: Mutex<Weak<Values>>,
     digest: OnceLock<String>,
-    /// The JSON of each value that contains no artifact.
+    /// The values that may refer to artifacts or to the results of a loop.
+    referring: OnceLock<Values>,
+    /// The JSON of each value that has neither references nor types.
     plain: OnceLock<BTreeMap<String, String>>,
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn remember<T>(all: &mut VecDeque<T>, newest: T) {
+    all.push_front(newest);
+    all.truncate(REMEMBERED);
+}
+
+fn has_artifact(value: &Value) -> bool {
+    let mut found = false;
+    ArtifactRef::each_in(value, &mut |_| found = true);
+    found
+}
+
 impl Params {
-    /// Returns the JSON of a value. `None`: it is missing, or contains an artifact, whose path differs between attempts.
+    pub fn decoded(&self) -> Arc<Values> {
+        if let Some(kept) = self.0.kept.get() {
+            return Arc::clone(kept);
+        }
+        let mut recent = lock(&self.0.recent);
+        recent.upgrade().unwrap_or_else(|| {
+            let values = Arc::new(self.only(|_| true));
+            *recent = Arc::downgrade(&values);
+            remember(&mut lock(&DECODED), Arc::clone(&values));
+            values
+        })
+    }
+
+    /// Decodes only the values with some names.
+    pub fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Values {
+        self.select(&|name, _| is_wanted(name))
+    }
+
+    fn select(&self, is_wanted: &dyn Fn(&str, &str) -> bool) -> Values {
+        // The text comes from a map, and checksums protect it on its way.
+        let all: BTreeMap<String, &RawValue> =
+            serde_json::from_str(&self.0.json).unwrap_or_default();
+        let wanted = all.into_iter().filter(|it| is_wanted(&it.0, it.1.get()));
+        let decode =
+            |(name, it): (String, &RawValue)| Some((name, serde_json::from_str(it.get()).ok()?));
+        wanted.filter_map(decode).collect()
+    }
+
+    fn referring(&self) -> &Values {
+        let may_refer =
+            |json: &str| json.contains(ArtifactRef::KEY) || json.contains(Gathered::KEY);
+        self.0
+            .referring
+            .get_or_init(|| match may_refer(&self.0.json) {
+                true => self.select(&|_, json| may_refer(json)),
+                false => Values::new(),
+            })
+    }
+
+    pub fn with_artifacts(&self) -> impl Iterator<Item = (&String, &Value)> {
+        self.referring().iter().filter(|it| has_artifact(it.1))
+    }
+
+    pub(super) fn gathered(&self) -> Vec<Gathered> {
+        Gathered::all_in(self.referring().values())
+    }
+
+    /// Returns the JSON of a value. `None`: it is missing, or a step gets another text, like the path of an artifact.
     pub fn plain_json(&self, name: &str) -> Option<&str> {
         let plain = self.0.plain.get_or_init(|| {
-            let plain = self.iter().filter(|(_, value)| {
-                let mut is_plain = true;
-                ArtifactRef::each_in(value, &mut |_| is_plain = false);
-                is_plain
-            });
+            let plain = self
+                .iter()
+                .filter(|it| !has_artifact(it.1) && !typed::has_types(it.1));
             plain
                 .map(|(name, it)| (name.clone(), it.to_string()))
                 .collect()
@@ -47,17 +119,19 @@ impl Params {
         plain.get(name).map(String::as_str)
     }
 
-    pub fn with_artifacts(&self) -> impl Iterator<Item = (&String, &Value)> {
-        self.iter()
-            .filter(|(name, _)| self.plain_json(name).is_none())
-    }
-
     pub fn digest(&self) -> &str {
-        self.0.digest.get_or_init(|| digest(&self.json()))
+        self.0.digest.get_or_init(|| digest(&self.0.json))
     }
 
-    pub fn to_map(&self) -> BTreeMap<String, Value> {
-        self.0.values.clone()
+    pub fn is_empty(&self) -> bool {
+        self.0.json == "{}"
+    }
+
+    pub fn to_map(&self) -> Values {
+        self.0
+            .kept
+            .get()
+            .map_or_else(|| self.only(|_| true), |it| Values::clone(it))
     }
 
     /// Copies all values.
@@ -65,57 +139,61 @@ impl Params {
         *self = self.to_map().into_iter().chain([(name, value)]).collect();
     }
 
-    fn json(&self) -> &str {
-        self.0
-            .json
-            .get_or_init(|| Value::from_iter(self.to_map()).to_string())
+    fn new(json: String, values: Option<Values>) -> Self {
+        Self(Arc::new(Shared {
+            json,
+            kept: values.map_or_else(OnceLock::new, |it| Arc::new(it).into()),
+            ..Shared::default()
+        }))
     }
 
-    fn parse(json: &str) -> serde_json::Result<Self> {
-        let parse = || serde_json::from_str::<BTreeMap<_, _>>(json).map(Self::from);
-        if json.len() < REMEMBERED_FROM_BYTES {
-            return parse();
+    fn parse(json: String) -> serde_json::Result<Self> {
+        if json.len() < LARGE_BYTES {
+            let values = serde_json::from_str(&json)?;
+            return Ok(Self::new(json, Some(values)));
         }
-        let decoded = || DECODED.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = decoded().iter().find(|it| it.json() == json) {
-            return Ok(known.clone());
-        }
-        let params = parse()?;
-        if params.json() == json {
-            let mut decoded = decoded();
-            decoded.push_front(params.clone());
-            decoded.truncate(REMEMBERED);
-        }
+        let mut received = lock(&RECEIVED);
+        let known = received.iter().position(|it| it.0.json == json);
+        let params = known.and_then(|it| received.remove(it));
+        let params = params.unwrap_or_else(|| Self::new(json, None));
+        remember(&mut received, params.clone());
         Ok(params)
     }
 }
 
+impl Default for Params {
+    fn default() -> Self {
+        Values::new().into()
+    }
+}
+
 impl Deref for Params {
-    type Target = BTreeMap<String, Value>;
+    type Target = Values;
 
     fn deref(&self) -> &Self::Target {
-        &self.0.values
+        self.0.kept.get_or_init(|| Arc::new(self.only(|_| true)))
     }
 }
 
 impl PartialEq for Params {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.0.values == other.0.values
+        self.0.json == other.0.json || self.decoded() == other.decoded()
     }
 }
 
 impl std::fmt::Debug for Params {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.values.fmt(f)
+        self.decoded().fmt(f)
     }
 }
 
-impl<T: Into<BTreeMap<String, Value>>> From<T> for Params {
+impl<T: Into<Values>> From<T> for Params {
     fn from(values: T) -> Self {
-        Self(Arc::new(Shared {
-            values: values.into(),
-            ..Shared::default()
-        }))
+        let values = values.into();
+        // A map with texts as keys can always be encoded.
+        let json = serde_json::to_string(&values).unwrap_or_default();
+        let is_small = json.len() < LARGE_BYTES;
+        Self::new(json, is_small.then_some(values))
     }
 }
 
@@ -128,18 +206,18 @@ impl FromIterator<(String, Value)> for Params {
 impl Serialize for Params {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            return self.0.values.serialize(serializer);
+            return Values::serialize(&self.decoded(), serializer);
         }
-        serializer.serialize_str(self.json())
+        serializer.serialize_str(&self.0.json)
     }
 }
 
 impl<'de> Deserialize<'de> for Params {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            return BTreeMap::<String, Value>::deserialize(deserializer).map(Self::from);
+            return Values::deserialize(deserializer).map(Self::from);
         }
-        Self::parse(&String::deserialize(deserializer)?).map_err(D::Error::custom)
+        Self::parse(String::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }
 

@@ -7,7 +7,9 @@ use std::sync::{Arc, OnceLock};
 use super::journal::CallId;
 use super::limits;
 use super::undone::{self, Release};
-use crate::definition::{Definition, Graph, Items, Join, Node, NodeKind, Step, StepKind};
+use crate::definition::{
+    Batching, Command, Definition, FORMAT_1, Graph, Join, Node, NodeKind, Step, StepKind,
+};
 use crate::expression::{Compiled, CompiledTemplate, EvalError, Expression, Reference, Template};
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::order::Order;
@@ -161,6 +163,22 @@ impl Plan {
         }
     }
 
+    /// Returns whether a step gets values with their types. A definition in format 1 may rely on their loss.
+    pub(super) fn keeps_types(&self, step: &Step) -> bool {
+        use Command::{Batches, Function, Passing};
+        self.definition().format > FORMAT_1
+            && matches!(
+                step.command(),
+                Some(Function(_) | Passing(_) | Batches(Batching::Divide))
+            )
+    }
+
+    /// Returns whether the result of a step can have types that it would lose in format 1.
+    pub(super) fn returns_types(&self, step: &Step) -> bool {
+        self.keeps_types(step)
+            && matches!(step.command(), Some(Command::Function(it)) if !it.is_exact())
+    }
+
     /// See [`Definition::function`].
     pub fn function(&self) -> Option<Instance> {
         self.function.map(|it| self.root().at(it))
@@ -211,11 +229,14 @@ impl Plan {
         self.definition.step(node)
     }
 
+    /// Returns `None` if the definition has no such node.
+    fn indexed(&self, node: NodeId) -> Option<&NodePosition> {
+        self.positions.get(node.0 as usize)
+    }
+
     /// Returns the enclosing loops of a node, the outermost first.
     pub fn loops(&self, node: NodeId) -> &[NodeId] {
-        self.positions
-            .get(node.0 as usize)
-            .map_or(&[], |position| &position.loops)
+        self.indexed(node).map_or(&[], |it| &it.loops)
     }
 
     /// Returns whether the instance can exist: the node exists, and the path has one level for each
@@ -227,24 +248,18 @@ impl Plan {
 
     /// Returns the steps with `resources = auto(…)` in the body of a `for_each`.
     pub(super) fn learners(&self, body: NodeId) -> &[NodeId] {
-        self.positions
-            .get(body.0 as usize)
-            .map_or(&[], |position| &position.learners)
+        self.indexed(body).map_or(&[], |it| &it.learners)
     }
 
     /// Returns the nodes that can still cause a cleanup after an iteration with this body has ended. They are in the branches of a
     /// `join = "any"`. Empty if the loop has no `max_parallel`.
     pub(super) fn late_nodes(&self, body: NodeId) -> &[NodeId] {
-        self.positions
-            .get(body.0 as usize)
-            .map_or(&[], |position| &position.late_nodes)
+        self.indexed(body).map_or(&[], |it| &it.late_nodes)
     }
 
     /// Returns how much an iteration with this body counts against [`limits::STARTS`].
     pub(super) fn weight(&self, body: NodeId) -> u32 {
-        self.positions
-            .get(body.0 as usize)
-            .map_or(1, |position| position.weight)
+        self.indexed(body).map_or(1, |it| it.weight)
     }
 
     /// Returns the instance that stores the lists of a `for_each`. Loop instances share one copy if
@@ -252,13 +267,9 @@ impl Plan {
     /// stores its list once.
     pub(super) fn lists_of(&self, instance: &Instance) -> Instance {
         let depth = self
-            .positions
-            .get(instance.node.0 as usize)
-            .map_or(usize::MAX, |position| position.lists_depth);
-        Instance::new(
-            instance.node,
-            instance.path.prefix(depth.min(instance.path.0.len())),
-        )
+            .indexed(instance.node)
+            .map_or(usize::MAX, |it| it.lists_depth);
+        Instance::new(instance.node, instance.path.prefix(depth))
     }
 
     pub(super) fn root(&self) -> Instance {
@@ -271,9 +282,7 @@ impl Plan {
 
     /// Returns the index of a node among the children of its parent.
     pub(super) fn position(&self, node: NodeId) -> usize {
-        self.positions
-            .get(node.0 as usize)
-            .map_or(0, |position| position.position as usize)
+        self.indexed(node).map_or(0, |it| it.position as usize)
     }
 
     /// Returns the graph of which a node is a child.
@@ -286,9 +295,7 @@ impl Plan {
 
     /// Returns the children of a graph that wait directly for this one.
     pub(super) fn successors(&self, node: NodeId) -> &[NodeId] {
-        self.positions
-            .get(node.0 as usize)
-            .map_or(&[], |position| &position.successors)
+        self.indexed(node).map_or(&[], |it| &it.successors)
     }
 
     /// Returns whether a child of a graph waits for another one, directly or indirectly. False for other parents.
@@ -321,11 +328,9 @@ impl Plan {
 
     /// Returns whether a node instance is `inside`, or is one of the nodes around it.
     pub(super) fn encloses(&self, instance: &Instance, inside: &Instance) -> bool {
-        let mut node = Some(inside.node);
-        while let Some(at) = node.filter(|node| *node != instance.node) {
-            node = self.definition.node(at).parent;
-        }
-        node.is_some() && inside.path.0.starts_with(&instance.path.0)
+        let mut around = self.definition.ancestors(inside.node);
+        (inside.node == instance.node || around.any(|it| it == instance.node))
+            && inside.path.0.starts_with(&instance.path.0)
     }
 
     /// Returns the node and all nodes below it.
@@ -375,23 +380,15 @@ fn late_nodes(plan: &Plan, body: NodeId) -> Vec<NodeId> {
 /// Returns the expressions that the coordinator evaluates itself.
 fn expressions(node: &Node) -> Vec<&Expression> {
     match &node.kind {
-        NodeKind::When { cond, .. } => vec![cond],
         NodeKind::Repeat { until, carry, .. } => {
             let carried = carry.iter().flat_map(|it| [&it.first, &it.next]);
             carried.chain([until]).collect()
         }
-        NodeKind::ForEach { over, .. } => over
-            .iter()
-            .filter_map(|(_, items)| match items {
-                Items::Computed(expression) => Some(expression),
-                Items::Literal(_) => None,
-            })
-            .collect(),
         NodeKind::Step(step) => match &step.kind {
             StepKind::Signal { condition, .. } => condition.iter().collect(),
             _ => Vec::new(),
         },
-        NodeKind::Sequence(_) | NodeKind::Parallel { .. } | NodeKind::Graph(_) => Vec::new(),
+        other => other.expressions_before(),
     }
 }
 

@@ -3,7 +3,7 @@
 //! Loops and [summaries](StepSummary) count their children. So the progress of a run can be shown
 //! without reading all iterations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -96,7 +96,7 @@ pub struct RunHeader {
     /// For filters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
-    /// The time of the schedule for which the run was started.
+    /// The time that a schedule or a user has named; see [`Self::time`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at: Option<Timestamp>,
     /// When the run should have ended. `None`: its workflow has no deadline.
@@ -130,6 +130,29 @@ pub struct RunHeader {
     /// Those of its command; see [`Self::flags`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub flags: BTreeMap<String, String>,
+    /// `None`: the run was created before cluster version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub context: Option<Box<Context>>,
+}
+
+/// What a run passes on to its calls, its followers and its repeats.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Context {
+    /// See [`RunTime::utc_offset`](crate::run_time::RunTime::utc_offset).
+    #[serde(default)]
+    pub utc_offset: i32,
+    /// The start of another run, if that is the time of this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_start: Option<Timestamp>,
+    /// The parameters to which a user, a trigger or a caller has given a value.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub given: BTreeSet<String>,
+    /// Its success starts no workflows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_quiet: bool,
+    /// The digest of the idempotency key of the request, if the id of the run is not derived from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 /// Why the cluster has not accepted the run of a schedule, a trigger or a backfill.
@@ -169,6 +192,7 @@ impl RunHeader {
             max_runs: None,
             refusal: None,
             flags: BTreeMap::new(),
+            context: None,
             breakpoints: Vec::new(),
             dates_children: false,
             signals_before: BTreeMap::new(),
@@ -184,12 +208,6 @@ impl RunHeader {
             (None, Some(_)) => self.tags.get(crate::trigger::CALLER_DEPTH)?.parse().ok(),
             (None, None) => None,
         }
-    }
-
-    /// Returns `run.scheduled_at` for expressions.
-    pub fn nominal_time(&self) -> Timestamp {
-        let earlier = self.from.as_ref().map(|it| it.time);
-        self.scheduled_at.or(earlier).unwrap_or(self.created_at)
     }
 
     /// Returns the time that is a part of the ids of child runs.
@@ -214,9 +232,10 @@ impl RunHeader {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunState {
+    #[default]
     Running,
     Succeeded,
     Failed,
@@ -238,7 +257,7 @@ impl RunState {
 }
 
 /// The state of a run as a whole.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunStatus {
     pub state: RunState,
     /// `None`: not started yet.
@@ -304,25 +323,6 @@ impl RunStatus {
     /// Returns whether an active run only waits for the end of killed attempts.
     pub fn is_ending(&self) -> bool {
         self.cancelling.is_some() || self.flow.is_some()
-    }
-}
-
-impl Default for RunStatus {
-    fn default() -> Self {
-        Self {
-            state: RunState::Running,
-            started_at: None,
-            finished_at: None,
-            generation: 0,
-            live: 0,
-            todo: 0,
-            cancelling: None,
-            is_forced: false,
-            flow: None,
-            error: None,
-            paused: None,
-            breakpoints: Vec::new(),
-        }
     }
 }
 
@@ -535,6 +535,11 @@ impl StepRecord {
         self.timer.filter(|_| waits)
     }
 
+    /// Returns whether this is the newest attempt, and it has not ended.
+    pub fn is_in_attempt(&self, attempt: Attempt) -> bool {
+        self.attempt == attempt && self.phase == StepPhase::Attempt
+    }
+
     /// Returns whether the newest attempt waits for its start. Nothing was launched for it.
     pub fn awaits_launch(&self) -> bool {
         self.phase == StepPhase::Attempt
@@ -633,6 +638,16 @@ pub enum GroupProgress {
         /// rounds again.
         base: u32,
     },
+}
+
+impl GroupProgress {
+    /// Returns `None` unless the node is a `for_each`.
+    pub(super) fn as_loop(&self) -> Option<LoopProgress> {
+        match self {
+            Self::ForEach(progress) => Some(*progress),
+            _ => None,
+        }
+    }
 }
 
 /// The state of the edges into a child of a graph.

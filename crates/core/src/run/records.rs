@@ -3,11 +3,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use super::key::{RecordKey, Scan};
 use super::output_cache::OutputCache;
 use super::record::Record;
+use crate::json;
 
 /// Read access to the records of one run.
 pub trait Records {
@@ -34,11 +37,30 @@ pub trait RecordsMut: Records {
     fn remove(&mut self, key: &RecordKey);
 }
 
-/// Records in memory.
-#[derive(Debug, Clone, Default, PartialEq)]
+/// The outputs of a step stay decoded up to this much [memory](json::memory). For a chunk of a list, it applies to each item.
+const DECODED_MEMORY: usize = 2 << 10;
+
+/// The stored records of a run on this coordinator.
+pub trait Replica: Debug + Send + Sync {
+    /// Returns a record that was committed. Does not return if it cannot read it.
+    fn committed(&self, key: &RecordKey) -> Record;
+}
+
+/// Records in memory. Those with large values of users are kept encoded, or only in a replica.
+#[derive(Debug, Clone, Default)]
 pub struct MemoryRecords {
-    records: BTreeMap<RecordKey, Record>,
+    records: BTreeMap<RecordKey, Kept>,
+    /// The encoded records that [`Self::release`] will drop.
+    encoded: Vec<RecordKey>,
+    replica: Option<Arc<dyn Replica>>,
     output_cache: OutputCache,
+}
+
+#[derive(Debug, Clone)]
+enum Kept {
+    Decoded(Record),
+    Encoded(Box<[u8]>),
+    InReplica,
 }
 
 impl MemoryRecords {
@@ -46,9 +68,34 @@ impl MemoryRecords {
         Self::default()
     }
 
-    /// Returns all records in order.
+    pub fn of_replica(replica: Arc<dyn Replica>) -> Self {
+        Self {
+            replica: Some(replica),
+            ..Self::default()
+        }
+    }
+
+    /// Leaves large values to the replica. All records must be committed there.
+    pub fn release(&mut self) {
+        for key in self.encoded.drain(..) {
+            if let Some(kept @ Kept::Encoded(_)) = self.records.get_mut(&key) {
+                *kept = Kept::InReplica;
+            }
+        }
+    }
+
+    /// Returns the records in order, without those that have large outputs or items.
     pub fn iter(&self) -> impl Iterator<Item = (&RecordKey, &Record)> {
-        self.records.iter()
+        self.records.iter().filter_map(|(key, kept)| match kept {
+            Kept::Decoded(record) => Some((key, record)),
+            Kept::Encoded(_) | Kept::InReplica => None,
+        })
+    }
+
+    /// Returns all records in order.
+    pub fn all(&self) -> impl Iterator<Item = (&RecordKey, Cow<'_, Record>)> {
+        let all = self.records.iter();
+        all.filter_map(|(key, kept)| Some((key, self.read(key, kept)?)))
     }
 
     pub fn len(&self) -> usize {
@@ -58,14 +105,39 @@ impl MemoryRecords {
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
+
+    fn read<'a>(&self, key: &RecordKey, kept: &'a Kept) -> Option<Cow<'a, Record>> {
+        Some(match kept {
+            Kept::Decoded(record) => Cow::Borrowed(record),
+            Kept::Encoded(bytes) => Cow::Owned(Record::decode(bytes).ok()?),
+            Kept::InReplica => Cow::Owned(self.replica.as_ref()?.committed(key)),
+        })
+    }
+}
+
+impl PartialEq for MemoryRecords {
+    fn eq(&self, other: &Self) -> bool {
+        self.all().eq(other.all())
+    }
 }
 
 impl FromIterator<(RecordKey, Record)> for MemoryRecords {
     fn from_iter<I: IntoIterator<Item = (RecordKey, Record)>>(records: I) -> Self {
-        Self {
-            records: records.into_iter().collect(),
-            output_cache: OutputCache::default(),
+        let mut all = Self::new();
+        for (key, record) in records {
+            all.put(key, record);
         }
+        all
+    }
+}
+
+fn is_large(record: &Record) -> bool {
+    match record {
+        Record::Outputs(all) => all.values().map(json::memory).sum::<usize>() > DECODED_MEMORY,
+        Record::Items(all) => {
+            all.iter().map(json::memory).sum::<usize>() > DECODED_MEMORY * all.len()
+        }
+        _ => false,
     }
 }
 
@@ -79,7 +151,7 @@ fn beginning(scan: &Scan, after: Option<&RecordKey>) -> Bound<RecordKey> {
 
 impl Records for MemoryRecords {
     fn get(&self, key: &RecordKey) -> Option<Cow<'_, Record>> {
-        self.records.get(key).map(Cow::Borrowed)
+        self.read(key, self.records.get(key)?)
     }
 
     fn scan(
@@ -92,7 +164,7 @@ impl Records for MemoryRecords {
             .range((beginning(scan, after), Bound::Unbounded))
             .take_while(|(key, _)| scan.contains(key))
             .take(limit)
-            .map(|(key, record)| (key.clone(), record.clone()))
+            .filter_map(|(key, kept)| Some((key.clone(), self.read(key, kept)?.into_owned())))
             .collect()
     }
 
@@ -103,7 +175,15 @@ impl Records for MemoryRecords {
 
 impl RecordsMut for MemoryRecords {
     fn put(&mut self, key: RecordKey, record: Record) {
-        self.records.insert(key, record);
+        let kept = match is_large(&record).then(|| record.encode()) {
+            Some(Ok(bytes)) => {
+                self.encoded
+                    .extend(self.replica.is_some().then(|| key.clone()));
+                Kept::Encoded(bytes.into())
+            }
+            _ => Kept::Decoded(record),
+        };
+        self.records.insert(key, kept);
     }
 
     fn remove(&mut self, key: &RecordKey) {

@@ -10,8 +10,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::batches;
 use super::effect::{LaunchKind, ResolvedArtifact};
 use super::launch::Resolver;
@@ -19,9 +17,9 @@ use super::plan::Plan;
 use super::record::RunHeader;
 use super::records::Records;
 use super::result::{ResultKey, digest};
-use super::scope::Scope;
-use crate::definition::{Cache, Command, Step, StepKind, USED_AGAIN};
-use crate::expression::{ArtifactRef, EvalError};
+use super::scope::{Scope, content_of};
+use crate::definition::{Cache, Command, Step, StepKind, v1};
+use crate::expression::EvalError;
 use crate::ids::Instance;
 
 /// Returns the key of a step's result. `None`: the step always runs. An error is caused by the step.
@@ -38,22 +36,6 @@ pub fn result_key(
         scope: Scope::new(plan, records, instance),
     }
     .result_key(step)
-}
-
-/// Returns a value without [`ArtifactRef::ORDER`].
-pub(super) fn content_of(value: &Value) -> Value {
-    match value {
-        Value::Array(items) => items.iter().map(content_of).collect(),
-        Value::Object(fields) => {
-            let fields = fields.iter().map(|(key, it)| (key.clone(), content_of(it)));
-            let mut content = Value::Object(fields.collect());
-            if let Some(Value::Object(artifact)) = content.get_mut(ArtifactRef::KEY) {
-                artifact.retain(|key, _| key != ArtifactRef::ORDER);
-            }
-            content
-        }
-        other => other.clone(),
-    }
 }
 
 /// Returns the parts that separate the results of a step from those of releases with a fault.
@@ -86,13 +68,13 @@ impl Resolver<'_> {
 
     /// Returns `fit` for the step `fit_2` of a dynamic call. Its number depends on the earlier calls of the run.
     fn called_function<'s>(&self, step: &'s Step) -> Option<&'s str> {
-        let StepKind::Command(Command::Function(call)) = &step.kind else {
+        let StepKind::Command(Command::Function(function)) = &step.kind else {
             return None;
         };
         let outermost = self.plan.loops(self.scope.place().1.node).first()?;
         let (name, number) = step.name.rsplit_once('_')?;
         let is_numbered =
-            number.parse::<u32>().is_ok() && call.first()?.0.rsplit(':').next() == Some(name);
+            number.parse::<u32>().is_ok() && function.target.0.rsplit(':').next() == Some(name);
         (is_numbered && self.plan.kind(*outermost).is_calls()).then_some(name)
     }
 
@@ -107,7 +89,7 @@ impl Resolver<'_> {
         let mut items = self.scope.labels()?;
         items.retain(|(name, _)| !cache.ignores(name));
         for (_, item) in &mut items {
-            *item = content_of(item);
+            *item = self.scope.content(item);
         }
         let series = digest(&(
             step.owner_or(&header.owner),
@@ -131,20 +113,24 @@ impl Resolver<'_> {
         for (name, content) in found.filter(|it| !it.1.is_empty()) {
             add(name, content.clone());
         }
-        for (name, value) in batches::params(self.plan, self.scope.place().1.node, header).iter() {
+        let params = batches::params(self.plan, self.scope.place().1.node, header);
+        for (name, value) in params.decoded().iter() {
             if cache.reads_parameter(name) && !cache.ignores(name) {
                 add(format!("parameter {name}"), digest(&content_of(value)));
             }
         }
         for (name, value) in &self.inputs(step)? {
             if !cache.ignores(name) {
-                add(format!("input {name}"), digest(&content_of(value)));
+                add(format!("input {name}"), digest(&self.scope.content(value)));
             }
         }
         for (name, text) in &self.texts(&step.env)? {
-            if name != USED_AGAIN {
-                add(format!("variable {name}"), digest(text));
-            }
+            add(format!("variable {name}"), digest(text));
+        }
+        for (name, text) in &self.texts(&v1::variables_in_key(step))? {
+            let is_taken = step.env.contains_key(name) || step.secrets.contains_key(name);
+            let what = if is_taken { "setting" } else { "variable" };
+            add(format!("{what} {name}"), digest(text));
         }
         for (name, secret) in &step.secrets {
             add(format!("variable {name}"), digest(&("secret", secret)));

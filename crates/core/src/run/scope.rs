@@ -3,17 +3,21 @@
 //! not use it.
 
 use std::borrow::Cow;
+use std::convert::Infallible;
 
 use serde_json::{Map, Value, json};
 
+use super::gathered::Gathered;
 use super::key::{Family, RecordKey, Scan};
 use super::limits;
+use super::output_cache::{Form, OutputCache};
 use super::plan::{Plan, common_loops, is_round};
 use super::record::{GroupProgress, ItemsList, Record, RunHeader, StepState};
 use super::records::Records;
+use super::result::digest;
 use super::state::{State, header};
-use crate::definition::{CALL, Carried, Items, NodeKind, Step, USED_AGAIN};
-use crate::expression::{Compiled, EvalError, Reference};
+use crate::definition::{CALL, Carried, FORMAT_1, Items, NodeKind, Step, USED_AGAIN};
+use crate::expression::{ArtifactRef, Compiled, EvalError, Reference};
 use crate::ids::{Instance, IterPath, NodeId};
 
 /// Iterations of a step that are searched for a skipped one.
@@ -24,6 +28,8 @@ pub(super) struct Scope<'a> {
     state: State<'a>,
     /// The instance with the expression. For a condition after a loop's body, this is the body.
     at: &'a Instance,
+    /// Whether large results of a loop are [references](super::gathered).
+    refers: bool,
 }
 
 impl<'a> Scope<'a> {
@@ -31,7 +37,95 @@ impl<'a> Scope<'a> {
         Self {
             state: State::new(plan, records),
             at,
+            refers: false,
         }
+    }
+
+    /// Returns the scope for values that a step or a loop only passes on. Coordinators of release 0.6 read no references.
+    pub(super) fn with_references(&self) -> Self {
+        let State { plan, records, .. } = self.state;
+        Self {
+            refers: plan.definition().format > FORMAT_1,
+            ..Self::new(plan, records, self.at)
+        }
+    }
+
+    /// Evaluates an expression with its types. Unless it calculates, large results of a loop stay references.
+    pub(super) fn passed_on(&self, compiled: &Compiled) -> Result<Value, EvalError> {
+        let (scope, references) = (self.with_references(), compiled.references());
+        let lookup = |list: &Value, index: u32| {
+            let list = Gathered::from_value(list)?;
+            let (path, total) = scope.loop_at(list.step, list.path.clone())?;
+            let item = (index < total).then(|| list.at(path.child(index)))?;
+            scope.results(&item).ok()
+        };
+        let context = scope.context(references).ok();
+        match context.and_then(|it| compiled.passed_on(&it, &lookup)) {
+            Some(value) => Ok(value),
+            None => self.evaluate(references, |context| compiled.with_types(context)),
+        }
+    }
+
+    /// Evaluates the list of a loop.
+    pub(super) fn list(&self, compiled: &Compiled) -> Result<Vec<Value>, EvalError> {
+        let (list, scope) = (self.passed_on(compiled)?, self.with_references());
+        let Some((of, (path, total))) = Gathered::from_value(&list)
+            .and_then(|it| Some((it.clone(), self.loop_at(it.step, it.path)?)))
+        else {
+            return compiled.items_of(list);
+        };
+        let item = |index: u32| {
+            let of = of.at(path.child(index));
+            let item = scope.results(&of)?;
+            let is_small = crate::json::memory(&item) <= limits::INLINE_ITEM_MEMORY;
+            Ok(if is_small { item } else { of.to_value() })
+        };
+        (0..total).map(item).collect()
+    }
+
+    /// Returns the outputs that a reference means. In a scope with references, a large list stays one.
+    pub(super) fn results(&self, of: &Gathered) -> Result<Value, EvalError> {
+        self.output(of, &mut limits::GATHERED_BYTES.clone())
+    }
+
+    /// Replaces the references in a value by their [results](Self::results).
+    fn resolve(&self, value: &mut Value) -> Result<(), EvalError> {
+        Gathered::replace_in(value, &|of| self.results(of))
+    }
+
+    /// Returns what counts of a value for the key of a result. A digest of its results replaces each reference.
+    pub(super) fn content(&self, value: &Value) -> Value {
+        let mut content = content_of(value);
+        let digest =
+            |of: &Gathered| Ok::<_, Infallible>(json!({ Gathered::KEY: self.digest_of(of) }));
+        let Ok(()) = Gathered::replace_in(&mut content, &digest);
+        content
+    }
+
+    fn digest_of(&self, of: &Gathered) -> Value {
+        let memory = self.memory(of);
+        let wanted = (self.state.generation(), of.clone(), Form::Digest);
+        if let Some((digest, _)) = memory.and_then(|it| it.get(&wanted)) {
+            return digest;
+        }
+        let found = match self.loop_at(of.step, of.path.clone()) {
+            Some((path, total)) => (0..total).fold(String::new(), |earlier, index| {
+                digest(&(earlier, self.digest_of(&of.at(path.child(index)))))
+            }),
+            None => digest(&self.results(of).ok().as_ref().map(content_of)),
+        };
+        let found = Value::from(found);
+        if let Some(memory) = memory {
+            memory.put(wanted, &found, crate::json::memory(&found));
+        }
+        found
+    }
+
+    /// Returns the cache if these are the outputs of an ended loop. Only they no longer change.
+    fn memory(&self, of: &Gathered) -> Option<&'a OutputCache> {
+        let around = self.state.plan.loops(of.step).get(of.path.0.len())?;
+        let has_ended = self.state.is_done(&Instance::new(*around, of.path.clone()));
+        self.state.records.output_cache().filter(|_| has_ended)
     }
 
     pub(super) fn header(&self) -> Option<Cow<'a, RunHeader>> {
@@ -129,7 +223,8 @@ impl<'a> Scope<'a> {
                 }
                 _ => {
                     let round = self.round().filter(|_| is_round(reference));
-                    if let Some(value) = self.item(root)? {
+                    if let Some(mut value) = self.item(root)? {
+                        self.resolve(&mut value)?;
                         context.insert(root.to_owned(), value);
                     } else if let Some(round) = round {
                         context.insert(root.to_owned(), json!(round));
@@ -160,7 +255,7 @@ impl<'a> Scope<'a> {
         let Value::Object(params) = context.entry("params").or_insert_with(|| json!({})) else {
             return;
         };
-        for (name, value) in header.params.iter() {
+        for (name, value) in header.params.decoded().iter() {
             if reference.path.first().is_none_or(|wanted| wanted == name) {
                 let below = reference.path.get(1..).unwrap_or_default();
                 add_field(params.entry(name).or_insert(Value::Null), value, below);
@@ -175,16 +270,18 @@ impl<'a> Scope<'a> {
                 json!({
                     "id": header.id,
                     "workflow": header.workflow,
-                    "scheduled_at": header.nominal_time().to_rfc3339(),
+                    "scheduled_at": header.time().to_string(),
+                    "day": header.time().day(),
                 }),
             );
         }
     }
 
-    /// Returns an object with all outputs of a step.
+    /// Returns an object with all outputs of a step, or references to them.
     pub(super) fn all_outputs(&self, node: NodeId) -> Result<Value, EvalError> {
         let (mut outputs, mut bytes_left) = (json!({}), limits::GATHERED_BYTES);
-        self.outputs(&mut outputs, node, None, &mut bytes_left)?;
+        self.with_references()
+            .outputs(&mut outputs, node, None, &mut bytes_left)?;
         Ok(outputs)
     }
 
@@ -201,57 +298,64 @@ impl<'a> Scope<'a> {
         };
         for name in outputs_of(step).filter(|name| output.is_none_or(|wanted| wanted == name)) {
             if !fields.contains_key(name) {
-                fields.insert(name.to_owned(), self.output(node, step, name, bytes_left)?);
+                let common = common_loops(self.state.plan, node, self.at.node);
+                let of = Gathered {
+                    step: node,
+                    output: name.to_owned(),
+                    path: self.at.path.prefix(common),
+                };
+                fields.insert(name.to_owned(), self.output(&of, bytes_left)?);
             }
         }
         Ok(())
     }
 
-    fn output(
-        &self,
-        node: NodeId,
-        step: &Step,
-        output: &str,
-        bytes_left: &mut usize,
-    ) -> Result<Value, EvalError> {
-        let plan = self.state.plan;
-        let step_loops = plan.loops(node);
-        let common = common_loops(plan, node, self.at.node);
-        let path = self.at.path.prefix(common);
-        // Only outputs of ended loops are cached, because they no longer change.
-        let ended = step_loops
-            .get(common)
-            .is_some_and(|around| self.state.is_done(&Instance::new(*around, path.clone())));
-        let memory = self.state.records.output_cache().filter(|_| ended);
-        let of = Instance::new(node, path.clone());
-        let wanted = (self.state.generation(), of, output.to_owned());
-        if let Some((value, bytes)) = memory.and_then(|memory| memory.get(&wanted))
-            && let Some(left) = bytes_left.checked_sub(bytes)
-        {
-            *bytes_left = left;
-            return Ok(value);
-        }
-        let before = *bytes_left;
-        let gathered = self.gather(node, output, common, path, bytes_left)?;
-        if let (Some(memory), Some(value)) = (memory, &gathered) {
-            memory.put(wanted, value, before - *bytes_left);
-        }
-        gathered.ok_or_else(|| {
-            EvalError::State(format!(
-                "cannot read {}.{output} of all iterations: the outputs have more than {} bytes; use artifacts for large data",
-                step.name,
-                limits::GATHERED_BYTES
-            ))
-        })
+    fn output(&self, of: &Gathered, bytes_left: &mut usize) -> Result<Value, EvalError> {
+        let memory = self.memory(of);
+        let (form, room) = match self.refers {
+            true => (Form::ListOrReference, limits::INLINE_BYTES),
+            false => (Form::List, *bytes_left),
+        };
+        let wanted = (self.state.generation(), of.clone(), form);
+        let known = memory.and_then(|it| it.get(&wanted));
+        let (value, bytes) = if let Some(known) = known.filter(|it| it.1 <= room) {
+            known
+        } else {
+            let (level, mut left) = (of.path.0.len(), room);
+            let value = match self.gather(of.step, &of.output, level, of.path.clone(), &mut left) {
+                Some(value) => value,
+                None if self.refers => of.to_value(),
+                None => return Err(self.too_large(of)),
+            };
+            if let Some(memory) = memory {
+                memory.put(wanted, &value, room - left);
+            }
+            (value, room - left)
+        };
+        *bytes_left = bytes_left.saturating_sub(bytes);
+        Ok(value)
+    }
+
+    fn too_large(&self, of: &Gathered) -> EvalError {
+        let step = self.state.plan.step(of.step).map_or("", |it| &it.name);
+        EvalError::State(format!(
+            "cannot read {step}.{} of all iterations: the outputs have more than {} bytes; pass them to a step as an input, and calculate there",
+            of.output,
+            limits::GATHERED_BYTES
+        ))
     }
 
     /// Returns the path and the number of iterations of the `for_each` that makes a list of the outputs of a step. `None`:
     /// there is none, or it has not run.
     pub(super) fn loop_around(&self, node: NodeId) -> Option<(IterPath, u32)> {
-        let plan = self.state.plan;
-        let common = common_loops(plan, node, self.at.node);
-        let mut path = self.at.path.prefix(common);
-        for &around in plan.loops(node).get(common..)? {
+        let common = common_loops(self.state.plan, node, self.at.node);
+        self.loop_at(node, self.at.path.prefix(common))
+    }
+
+    /// Does the same for the outputs below a path.
+    pub(super) fn loop_at(&self, node: NodeId, mut path: IterPath) -> Option<(IterPath, u32)> {
+        self.state.plan.step(node)?;
+        for &around in self.state.plan.loops(node).get(path.0.len()..)? {
             let instance = Instance::new(around, path.clone());
             match self.state.group(&instance)?.kind {
                 GroupProgress::Repeat { round, .. } => path = path.child(round),
@@ -270,7 +374,7 @@ impl<'a> Scope<'a> {
         path: IterPath,
     ) -> Result<Value, EvalError> {
         let (level, mut bytes_left) = (path.0.len(), limits::GATHERED_BYTES);
-        let gathered = self.gather(node, output, level, path, &mut bytes_left)?;
+        let gathered = self.gather(node, output, level, path, &mut bytes_left);
         gathered.ok_or_else(|| {
             EvalError::State(format!(
                 "cannot read {output} of an inner loop: the outputs have more than {} bytes; use concat after that loop too",
@@ -292,10 +396,10 @@ impl<'a> Scope<'a> {
         level: usize,
         path: IterPath,
         bytes_left: &mut usize,
-    ) -> Result<Option<Value>, EvalError> {
+    ) -> Option<Value> {
         let Some(&around) = self.state.plan.loops(node).get(level) else {
             let value = self.own_output(&Instance { node, path }, output);
-            return Ok(fits(&value, bytes_left).then_some(value));
+            return fits(&value, bytes_left).then_some(value);
         };
         let group = self
             .state
@@ -306,16 +410,11 @@ impl<'a> Scope<'a> {
                 self.gather(node, output, level + 1, path.child(round), bytes_left)
             }
             Some(GroupProgress::ForEach(progress)) => {
-                let mut values = Vec::new();
-                for index in 0..progress.total.unwrap_or(0) {
-                    match self.gather(node, output, level + 1, path.child(index), bytes_left)? {
-                        Some(value) => values.push(value),
-                        None => return Ok(None),
-                    }
-                }
-                Ok(Some(Value::Array(values)))
+                let item =
+                    |index| self.gather(node, output, level + 1, path.child(index), bytes_left);
+                (0..progress.total.unwrap_or(0)).map(item).collect()
             }
-            _ => Ok(Some(Value::Null)),
+            _ => Some(Value::Null),
         }
     }
 
@@ -402,8 +501,14 @@ impl<'a> Scope<'a> {
             }
         };
         let compiled = plan.expression(expression)?;
-        let scope = Scope { state, at: &at };
-        scope.evaluate(compiled.references(), |context| compiled.evaluate(context))
+        let scope = Scope {
+            state,
+            at: &at,
+            refers: false,
+        };
+        scope.evaluate(compiled.references(), |context| {
+            compiled.with_types(context)
+        })
     }
 
     /// Returns the arguments of the dynamic call around the instance.
@@ -435,7 +540,7 @@ impl<'a> Scope<'a> {
         })
     }
 
-    /// Returns the variables of all enclosing `for_each`, with their values.
+    /// Returns the variables of all enclosing `for_each`, with their values. Large results of an inner loop stay a reference.
     pub(super) fn items(&self) -> Result<Vec<(String, Value)>, EvalError> {
         let mut items = Vec::new();
         for (level, around) in self.state.plan.loops(self.at.node).iter().enumerate() {
@@ -443,14 +548,29 @@ impl<'a> Scope<'a> {
                 let index = self.at.path.0.get(level).copied().unwrap_or(0);
                 let instance = Instance::new(*around, self.at.path.prefix(level));
                 for (variable, (name, _)) in over.iter().enumerate() {
-                    items.push((
-                        name.clone(),
-                        item(&self.state, &instance, over, variable, index)?,
-                    ));
+                    let mut item = item(&self.state, &instance, over, variable, index)?;
+                    self.with_references().resolve(&mut item)?;
+                    items.push((name.clone(), item));
                 }
             }
         }
         Ok(items)
+    }
+}
+
+/// Returns a value without [`ArtifactRef::ORDER`].
+pub(super) fn content_of(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().map(content_of).collect(),
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(key, it)| (key.clone(), content_of(it)));
+            let mut content = Value::Object(fields.collect());
+            if let Some(Value::Object(artifact)) = content.get_mut(ArtifactRef::KEY) {
+                artifact.retain(|key, _| key != ArtifactRef::ORDER);
+            }
+            content
+        }
+        other => other.clone(),
     }
 }
 

@@ -201,16 +201,8 @@ fn stopped_step(state: &State<'_>, iteration: &Instance, steps: &[NodeId]) -> Op
         let step = state.step(&iteration.at(*node))?;
         (!step.state.is_success()).then(|| step.into_owned())
     };
-    let mut stopped = steps.iter().filter_map(record);
-    let first = stopped.next()?;
-    if first.state.has_failed() {
-        return Some(first);
-    }
-    Some(
-        stopped
-            .find(|step| step.state.has_failed())
-            .unwrap_or(first),
-    )
+    let stopped = steps.iter().filter_map(record);
+    stopped.min_by_key(|step| !step.state.has_failed())
 }
 
 /// Returns why an iteration failed: the message of its failed step, or the error of its body.

@@ -410,17 +410,18 @@ impl<'a> State<'a> {
         if status(self.records).is_none_or(|status| status.is_ending()) && !is_unwinding() {
             return false;
         }
-        let mut above = self.plan.parent(instance);
-        while let Some(node) = above {
-            if self
-                .current_group(&node)
-                .is_none_or(|group| group.state != GroupState::Active)
-            {
-                return false;
-            }
-            above = self.plan.parent(&node);
-        }
-        true
+        let mut above =
+            std::iter::successors(self.plan.parent(instance), |it| self.plan.parent(it));
+        above.all(|node| {
+            let group = self.current_group(&node);
+            group.is_some_and(|it| it.state == GroupState::Active)
+        })
+    }
+
+    /// Returns the number of iterations of a `for_each`. 0: it was not entered, or has no lists.
+    pub(super) fn iterations(&self, instance: &Instance) -> u32 {
+        let total = self.group(instance).and_then(|it| it.kind.as_loop()?.total);
+        total.unwrap_or(0)
     }
 
     /// Returns the current round of a `repeat`. `None`: it was not entered.

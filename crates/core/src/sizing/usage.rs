@@ -30,7 +30,7 @@ pub struct GpuUsage {
 }
 
 impl Usage {
-    /// One of this many iterations has [`Self::start_ms`]. See `_report_time` in `sdk/python/src/meson/call.py`.
+    /// One of this many iterations has [`Self::start_ms`]. See `_report_time` in `sdk/python/src/meson/_agent/call.py`.
     pub(super) const START_MEASURED_EVERY: u64 = 5;
 
     /// Returns whether anything was measured.

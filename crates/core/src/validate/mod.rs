@@ -25,6 +25,7 @@ use crate::schedule::Timetable;
 use crate::units::{Bytes, Duration};
 
 pub use self::nodes::is_reserved;
+pub use self::references::{AGENT_VARIABLES, RUN_FIELDS};
 
 /// Maximum number of nodes.
 pub const MAX_NODES: usize = 10_000;

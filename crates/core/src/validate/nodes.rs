@@ -69,7 +69,7 @@ pub(super) fn check(problems: &mut Problems<'_>, level: usize) {
                         .is_some_and(|it| definition.node(it).parent == node.parent)
                 };
                 if !node.kind.is_calls() || !is_callee() {
-                    for_each(problems, over, *zip);
+                    for_each(problems, id, over, *zip);
                 }
                 if *max_parallel == Some(0) {
                     let message = "max_parallel is 0, so nothing would run";
@@ -99,11 +99,9 @@ pub(super) fn check(problems: &mut Problems<'_>, level: usize) {
 /// Checks the place and the settings of the function of a dynamic workflow.
 fn function(problems: &mut Problems<'_>) {
     let definition = problems.definition;
-    let functions = definition.steps().filter(|(_, it)| it.options.dynamic);
+    let functions = definition.steps().filter(|(_, it)| it.dynamic.is_some());
     for (number, (id, step)) in functions.enumerate() {
-        let mut around =
-            std::iter::successors(definition.node(id).parent, |it| definition.node(*it).parent)
-                .map(|it| &definition.node(it).kind);
+        let mut around = definition.ancestors(id).map(|it| &definition.node(it).kind);
         let are_callees =
             |others: &[NodeId]| others.iter().all(|it| definition.node(*it).kind.is_calls());
         let is_placed = matches!(around.next(), Some(NodeKind::Parallel { branches, .. }) if branches.strip_prefix(&[id]).is_some_and(are_callees))
@@ -119,7 +117,7 @@ fn function(problems: &mut Problems<'_>) {
                 "a dynamic workflow has one function: a plain process, alone in a parallel node";
             problems.add(
                 Some(id),
-                "env",
+                "dynamic",
                 "bad_function",
                 message,
                 "use @workflow(dynamic=True) in Python",
@@ -190,31 +188,43 @@ fn variables(problems: &mut Problems<'_>, id: NodeId, steps: &BTreeSet<&str>) {
     }
 }
 
-fn for_each(problems: &mut Problems<'_>, over: &[(String, Items)], zip: bool) {
+fn for_each(problems: &mut Problems<'_>, id: NodeId, over: &[(String, Items)], zip: bool) {
     if over.is_empty() {
         let message = "the for_each has no loop variable";
         let remedy = "write over = {\"name\": list}";
         problems.add(None, "over", "empty", message, remedy);
     }
-    let mut total = 1u64;
-    let mut lengths = BTreeSet::new();
-    for (_, items) in over {
-        if let Items::Literal(values) = items {
-            total = total.saturating_mul(values.len() as u64);
-            lengths.insert(values.len() as u64);
-        }
+    if zip && BTreeSet::from_iter(literal_lengths(over)).len() > 1 {
+        let message = "the lists of a loop with zip have different lengths";
+        let remedy = "give all loop variables the same number of values";
+        problems.add(None, "over", "lengths", message, remedy);
     }
-    if zip {
-        total = lengths.last().copied().unwrap_or(0);
-        if lengths.len() > 1 {
-            let message = "the lists of a loop with zip have different lengths";
-            let remedy = "give all loop variables the same number of values";
-            problems.add(None, "over", "lengths", message, remedy);
-        }
-    }
+    // A condition may skip the loop in some iterations of the loops around it.
+    let definition = problems.definition;
+    let around = definition.ancestors(id).map(|it| &definition.node(it).kind);
+    let around = around.take_while(|it| !matches!(it, NodeKind::When { .. }));
+    let total = around.fold(literal_iterations(over, zip), |total, it| match it {
+        NodeKind::ForEach { over, zip, .. } => total.saturating_mul(literal_iterations(over, *zip)),
+        _ => total,
+    });
     if total > u64::from(MAX_ITERATIONS) {
         let message = format!("{total} iterations are more than the limit of {MAX_ITERATIONS}");
         let remedy = "do more work in each iteration";
         problems.add(None, "over", "too_many", message, remedy);
+    }
+}
+
+fn literal_lengths(over: &[(String, Items)]) -> impl Iterator<Item = u64> {
+    over.iter().filter_map(|(_, items)| match items {
+        Items::Literal(values) => Some(values.len() as u64),
+        Items::Computed(_) => None,
+    })
+}
+
+/// A computed list counts as one item.
+fn literal_iterations(over: &[(String, Items)], zip: bool) -> u64 {
+    match zip {
+        true => literal_lengths(over).max().unwrap_or(1),
+        false => literal_lengths(over).fold(1, u64::saturating_mul),
     }
 }

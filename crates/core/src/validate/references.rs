@@ -13,9 +13,9 @@ use crate::order::Order;
 use crate::suggest::hint;
 
 /// Variables in `where` and `prefer`.
-const AGENT: [&str; 4] = ["attributes", "region", "zone", "hostname"];
+pub const AGENT_VARIABLES: [&str; 4] = ["attributes", "region", "zone", "hostname"];
 /// Fields of `run`.
-const RUN: [&str; 3] = ["id", "workflow", "scheduled_at"];
+pub const RUN_FIELDS: [&str; 4] = ["id", "workflow", "scheduled_at", "day"];
 
 /// When an expression is evaluated, relative to its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,10 +119,10 @@ impl<'a> Checker<'_, 'a> {
                 Some(Ok(references)) => {
                     for reference in references {
                         let root = reference.root.as_str();
-                        if !AGENT.contains(&root) && !BUILT_IN.contains(&root) {
+                        if !AGENT_VARIABLES.contains(&root) && !BUILT_IN.contains(&root) {
                             let message =
                                 format!("unknown variable `{root}` in a condition for agents");
-                            let remedy = format!("use one of {}", AGENT.join(", "));
+                            let remedy = format!("use one of {}", AGENT_VARIABLES.join(", "));
                             self.problems.add(
                                 Some(id),
                                 field,
@@ -202,26 +202,20 @@ impl<'a> Checker<'_, 'a> {
         reference: &Reference,
     ) -> Result<(), (&'static str, String, String)> {
         let unknown = |message: String, remedy: String| Err(("unknown_reference", message, remedy));
+        let params = || self.definition.params.iter().map(|it| it.name.as_str());
+        let is_param = |name: &str| params().any(|it| it == name);
         let root = reference.root.as_str();
         match (root, reference.path.first()) {
-            ("params", Some(name)) => {
-                let params = || {
-                    self.definition
-                        .params
-                        .iter()
-                        .map(|param| param.name.as_str())
-                };
-                if params().any(|param| param == name) {
-                    return Ok(());
-                }
-                unknown(
-                    format!("unknown parameter {name:?}{}", hint(name, params())),
-                    String::new(),
-                )
-            }
-            ("run", Some(name)) if !RUN.contains(&name.as_str()) => unknown(
+            ("params", Some(name)) if !is_param(name) => unknown(
+                format!("unknown parameter {name:?}{}", hint(name, params())),
+                String::new(),
+            ),
+            ("run", Some(name)) if !RUN_FIELDS.contains(&name.as_str()) => unknown(
                 format!("unknown field {name:?} of `run`"),
-                format!("use one of {}", RUN.map(|n| format!("run.{n}")).join(", ")),
+                format!(
+                    "use one of {}",
+                    RUN_FIELDS.map(|n| format!("run.{n}")).join(", ")
+                ),
             ),
             ("params" | "run", _) => Ok(()),
             ("steps", Some(name)) => match self.steps.get(name.as_str()) {
@@ -242,29 +236,16 @@ impl<'a> Checker<'_, 'a> {
             (name, _) if reference.is_type() || self.variables(at).contains(&name) => Ok(()),
             (name, field) => match self.steps.get(name) {
                 Some(&step) => self.output(at, step, field),
+                None if is_param(name) => unknown(
+                    format!("unknown step or loop variable {name:?}"),
+                    format!("use params.{name}"),
+                ),
                 None => {
-                    let known = self
-                        .variables(at)
-                        .into_iter()
-                        .chain(self.steps.keys().copied());
-                    let param = self
-                        .definition
-                        .params
-                        .iter()
-                        .any(|param| param.name == name);
-                    let remedy = if param {
-                        format!("use params.{name}")
-                    } else {
-                        String::new()
-                    };
-                    let hint = if param {
-                        String::new()
-                    } else {
-                        hint(name, known)
-                    };
+                    let variables = self.variables(at).into_iter();
+                    let hint = hint(name, variables.chain(self.steps.keys().copied()));
                     unknown(
                         format!("unknown step or loop variable {name:?}{hint}"),
-                        remedy,
+                        String::new(),
                     )
                 }
             },
@@ -282,18 +263,11 @@ impl<'a> Checker<'_, 'a> {
 
     /// Returns whether the expression is inside a `repeat`, where `round` is defined.
     fn is_repeated(&self, at: EvaluatedAt) -> bool {
-        let mut around = match at {
-            EvaluatedAt::Before(node) => self.definition.node(node).parent,
-            // `until` is evaluated inside the round.
-            EvaluatedAt::After(node) => Some(node),
-        };
-        while let Some(node) = around.map(|around| self.definition.node(around)) {
-            if matches!(node.kind, NodeKind::Repeat { .. }) {
-                return true;
-            }
-            around = node.parent;
-        }
-        false
+        let is_repeat = |node| matches!(self.definition.node(node).kind, NodeKind::Repeat { .. });
+        let (EvaluatedAt::Before(node) | EvaluatedAt::After(node)) = at;
+        // `until` is evaluated inside the round.
+        (at == EvaluatedAt::After(node) && is_repeat(node))
+            || self.definition.ancestors(node).any(is_repeat)
     }
 
     fn output(
@@ -321,19 +295,12 @@ impl<'a> Checker<'_, 'a> {
             let remedy = "pass it to for_each or map, and use the loop variable".to_owned();
             return Err(("contradiction", message, remedy));
         }
-        let outputs = || {
-            declared
-                .outputs
-                .iter()
-                .map(String::as_str)
-                .chain(declared.produces.iter().map(|p| p.name.as_str()))
-        };
-        if outputs().any(|known| known == output) {
+        if declared.output_names().any(|known| known == output) {
             return Ok(());
         }
         let message = format!(
             "step {name} declares no output {output:?}{}",
-            hint(output, outputs())
+            hint(output, declared.output_names())
         );
         Err((
             "unknown_output",
@@ -378,11 +345,7 @@ impl<'a> Checker<'_, 'a> {
     /// Returns the path of nodes from the root to `node`.
     fn path_to(&self, node: NodeId) -> Vec<NodeId> {
         let mut path = vec![node];
-        let mut above = self.definition.node(node).parent;
-        while let Some(node) = above {
-            path.push(node);
-            above = self.definition.node(node).parent;
-        }
+        path.extend(self.definition.ancestors(node));
         path.reverse();
         path
     }
@@ -390,11 +353,8 @@ impl<'a> Checker<'_, 'a> {
 
 /// Returns the variables of all loops around a node.
 pub(super) fn loop_variables(definition: &Definition, node: NodeId) -> Vec<&str> {
-    let mut names = Vec::new();
-    let mut above = definition.node(node).parent;
-    while let Some(node) = above.map(|above| definition.node(above)) {
-        names.extend(node.kind.variables());
-        above = node.parent;
-    }
-    names
+    let around = definition.ancestors(node);
+    around
+        .flat_map(|it| definition.node(it).kind.variables())
+        .collect()
 }

@@ -97,7 +97,24 @@ impl Checker<'_, '_> {
             let message = format!("{retries} retries are more than the limit of {MAX_RETRIES}");
             self.add("retries", "bad_number", message, "");
         }
+        let (wait, marker) = match self.step.command() {
+            Some(Command::External { wait, marker, .. }) => (*wait, marker.as_deref()),
+            _ => (None, None),
+        };
+        if let Some(marker) =
+            marker.filter(|it| it.split('/').any(|part| ["", ".", ".."].contains(&part)))
+        {
+            let message = format!("the marker {marker:?} is not a file in the data");
+            self.add(
+                "marker",
+                "bad_name",
+                message,
+                "write a name like \"_SUCCESS\"",
+            );
+        }
         let durations = [
+            ("wait", wait),
+            ("retry_delay", self.step.retry_delay),
             ("timeout", self.step.timeout),
             ("max_silence", self.step.max_silence),
             ("deadline", self.step.deadline),
@@ -207,7 +224,7 @@ impl Checker<'_, '_> {
         let requested = &self.step.resources;
         let cores = requested.cpus.0 / 1000;
         // A dynamic function mostly waits, and its steps may need all cores.
-        if requested.cpus.0 == 0 && !self.step.options.dynamic {
+        if requested.cpus.0 == 0 && self.step.dynamic.is_none() {
             let message = "the step requests no processors".to_owned();
             add("cpus", message, "request at least 0.1");
         }
@@ -271,6 +288,16 @@ impl Checker<'_, '_> {
         let step = self.step;
         let blank = |template: &Template| template.0.trim().is_empty();
         let writes = !step.outputs.is_empty() || !step.produces.is_empty();
+        let argv = step.command().and_then(Command::argv);
+        if step.image.is_some() && argv.is_none() {
+            let message = "only a step with a command line can run in an `image`";
+            self.add(
+                "image",
+                "contradiction",
+                message,
+                "remove it, or use docker()",
+            );
+        }
         match &step.kind {
             StepKind::Noop if writes => {
                 let message = "a noop step cannot write outputs";
@@ -279,7 +306,7 @@ impl Checker<'_, '_> {
             StepKind::Command(Command::Shell(text)) if blank(text) => {
                 self.add("run", "empty", "the command is empty", "");
             }
-            StepKind::Command(Command::Argv(argv)) if argv.first().is_none_or(blank) => {
+            _ if argv.is_some_and(|it| it.first().is_none_or(blank)) => {
                 let remedy = "write argv = [\"program\", \"argument\"]";
                 self.add("argv", "empty", "the command is empty", remedy);
             }

@@ -87,8 +87,7 @@ fn of_builtin(problems: &Problems<'_>, step: &Step, builtin: &Builtin) -> Option
         },
         Builtin::Alias(_) | Builtin::Promote(_) => {}
     }
-    let mut outputs = (step.outputs.iter()).chain(step.produces.iter().map(|it| &it.name));
-    let unknown = outputs.find(|it| !known.contains(&it.as_str()))?;
+    let unknown = step.output_names().find(|it| !known.contains(it))?;
     let message = format!("{}() has no output {unknown:?}", builtin.name());
     Some(("outputs", message, "remove it"))
 }

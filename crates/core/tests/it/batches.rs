@@ -12,8 +12,9 @@ use crate::world::World;
 
 fn helper(job: &str, (input, value): (&str, &str), outputs: &[&str]) -> Flow {
     step(job).with(|step| {
-        let argv = ["python3", "-m", "meson.batching", job];
-        step.kind = StepKind::Command(Command::from_argv(argv.map(Template::literal).into()));
+        step.kind = StepKind::Command(Command::Batches(
+            serde_json::from_value(job.into()).unwrap(),
+        ));
         step.inputs = [(input.to_owned(), Template(value.to_owned()))].into();
         step.outputs = outputs.iter().map(ToString::to_string).collect();
     })
@@ -104,6 +105,7 @@ fn dividing(rows: Value, body: Flow) -> Definition {
     let divide = helper("divide", ("items", "${{ params.rows }}"), &["out"]);
     let mut definition = seq([divide, each("x", computed("divide.out"), body)]).define();
     let params = [("rows", rows), ("rate", json!(1))].map(|(name, value)| Param {
+        is_given: false,
         name: name.to_owned(),
         kind: ParamType::Any,
         default: Some(value),

@@ -20,11 +20,12 @@ use crate::world::World;
 const FUNCTION: &str = "workflow";
 
 fn function(name: &str) -> Flow {
-    step(name).with(|it| it.options.dynamic = true)
+    step(name).with(|it| it.dynamic = Some(meson_core::definition::Dynamic::default()))
 }
 
 fn callee(flow: Flow, result: &str) -> Callee {
     Callee {
+        format: meson_core::definition::FORMAT,
         key: result.to_owned(),
         nodes: flow.define().nodes,
         result: result.to_owned(),

@@ -167,6 +167,7 @@ impl Flow {
         let mut nodes = Vec::new();
         lower(self, None, &mut nodes);
         let param = |name: &str, kind, default: Value| Param {
+            is_given: false,
             name: name.to_owned(),
             kind,
             default: Some(default),

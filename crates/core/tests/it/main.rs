@@ -9,6 +9,7 @@
     reason = "clippy takes helpers of tests for other code"
 )]
 
+mod aliases;
 mod alone;
 mod automation;
 mod backlog;
@@ -16,12 +17,16 @@ mod batches;
 mod carry;
 mod chance;
 mod cleanup;
+mod complete;
 mod control;
+mod data_wait;
 mod dynamic;
 mod expressions;
 mod flow;
 mod flows;
+mod formats;
 mod gates;
+mod gathered;
 mod graphs;
 mod input;
 mod limits;
@@ -35,6 +40,7 @@ mod regions;
 mod retries;
 mod reuse;
 mod rules;
+mod run_time;
 mod schedule;
 mod sizing;
 mod stored;

@@ -14,7 +14,7 @@ use crate::world::{World, at};
 fn definitions_keep_the_names_of_release_0_1() {
     let body = step("a").with(|step| {
         step.deadline = Some(Duration(5));
-        step.function = "python".to_owned();
+        step.label = "python".to_owned();
         step.gang.tasks = 2;
     });
     let definition = each("x", numbers(1), body).max_failures(0.5).define();

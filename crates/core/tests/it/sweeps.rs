@@ -440,7 +440,7 @@ fn views(world: &World, records: &impl Records) -> Value {
 #[test]
 fn views_are_the_same_on_encoded_records() {
     let world = sweep();
-    let encoded = world.records.iter();
+    let encoded = world.records.all();
     let encoded = encoded.map(|(key, record)| (key.encode(), record.encode().unwrap()));
     let shown = views(&world, &Encoded(encoded.collect()));
     assert_eq!(shown["found"]["items"].as_array().unwrap().len(), 3);

@@ -213,7 +213,7 @@ fn unknown_references_are_rejected_with_a_suggestion() {
     refused(
         step("a").shell("${{ run.name }}"),
         "unknown_reference",
-        "use one of run.id, run.workflow, run.scheduled_at",
+        "use one of run.id, run.workflow, run.scheduled_at, run.day",
     );
     refused(
         seq([

@@ -519,7 +519,7 @@ impl World {
             );
         }
         let mut again = MemoryRecords::new();
-        for (key, record) in records.iter() {
+        for (key, record) in records.all() {
             again.put(
                 RecordKey::decode(&key.encode()).unwrap(),
                 Record::decode(&record.encode().unwrap()).unwrap(),

@@ -29,7 +29,9 @@ pub struct NotifiedRun {
     /// The version of the workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
-    pub run: RunId,
+    /// `None`: the time was skipped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunId>,
     pub owner: Owner,
     /// Why the run failed or is stuck, or the question of an approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -39,7 +41,7 @@ pub struct NotifiedRun {
     pub steps: Vec<String>,
     /// RFC 3339.
     pub started_at: String,
-    /// RFC 3339. The time of the schedule for which the run was started.
+    /// RFC 3339. The time of the run, if a schedule or a user has named one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at: Option<String>,
     /// A page about the run. The coordinator that sends the notification adds it.
@@ -51,11 +53,17 @@ impl Notification {
     /// Returns the notification as one sentence for people.
     pub fn text(&self) -> String {
         let NotifiedRun { workflow, run, .. } = &self.data;
+        let run = run.as_ref().map_or("", RunId::as_str);
         let reason = self.data.reason.as_deref().map(one_line);
         let reason = reason.map_or_else(String::new, |reason| format!(": {reason}"));
         match self.kind.as_str() {
             "run.failed" => format!("Workflow {workflow} failed in run {run}{reason}"),
             "run.recovered" => format!("Workflow {workflow} succeeded again in run {run}"),
+            "run.succeeded" => format!("Workflow {workflow} succeeded in run {run}"),
+            "run.skipped" => format!(
+                "Workflow {workflow} has no run for {}{reason}",
+                self.data.scheduled_at.as_deref().unwrap_or_default()
+            ),
             "run.late" => format!(
                 "Workflow {workflow} is late: run {run} has not ended by {}",
                 self.timestamp

@@ -19,7 +19,9 @@ pub(super) use self::delivery::{deliver, delivered};
 pub use self::message::{Notification, NotifiedRun};
 use self::watched::Event;
 pub use self::watched::WatchedRun;
+use super::schedules::SkipReason;
 use super::state::Draft;
+use super::workflows::WorkflowEntry;
 use super::{Error, Kind, Question, RunFacts};
 use crate::definition::{Automation, NotifyOn};
 use crate::ids::{RunId, TaskId};
@@ -166,6 +168,40 @@ fn announce(
             &name,
             &Delivery::new(target, event.notification(&run.header), d.now),
         )?;
+        d.wake(Kind::Delivery, &name);
+    }
+    Ok(())
+}
+
+/// Announces the last one of some skipped times. Its deliveries are in the shard of the workflow.
+pub(super) fn announce_skipped(
+    d: &mut Draft<'_>,
+    name: &str,
+    workflow: &WorkflowEntry,
+    time: Timestamp,
+    reason: SkipReason,
+) -> Result<(), Error> {
+    let on = NotifyOn::Skipped;
+    let notification = Notification {
+        id: format!("{name}:{}-{}", on.name(), time.0),
+        kind: format!("run.{}", on.name()),
+        timestamp: d.now.to_rfc3339(),
+        data: NotifiedRun {
+            workflow: name.to_owned(),
+            version: Some(workflow.version),
+            run: None,
+            owner: workflow.owner.clone(),
+            reason: Some(reason.text().to_owned()),
+            steps: Vec::new(),
+            started_at: d.now.to_rfc3339(),
+            scheduled_at: Some(time.to_rfc3339()),
+            link: None,
+        },
+    };
+    let targets = workflow.automation.notify.iter();
+    for (target, _) in targets.filter(|(_, events)| events.contains(&on)) {
+        let name = format!("{}/{target}", notification.id);
+        d.put(&name, &Delivery::new(target, notification.clone(), d.now))?;
         d.wake(Kind::Delivery, &name);
     }
     Ok(())

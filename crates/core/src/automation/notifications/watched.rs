@@ -60,6 +60,7 @@ impl WatchedRun {
                 ..Event::new(NotifyOn::Failed, status.generation, ended_at)
             }),
             RunState::Succeeded => {
+                events.push(Event::new(NotifyOn::Succeeded, status.generation, ended_at));
                 events.push(Event::new(NotifyOn::Recovered, status.generation, ended_at));
             }
             RunState::Running | RunState::Cancelled => {}
@@ -131,7 +132,7 @@ impl Event {
             data: NotifiedRun {
                 workflow: header.workflow.clone(),
                 version: header.version,
-                run: header.id.clone(),
+                run: Some(header.id.clone()),
                 owner: header.owner.clone(),
                 reason: self.reason.clone(),
                 steps: self.steps.clone(),

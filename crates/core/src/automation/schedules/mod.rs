@@ -1,28 +1,32 @@
-//! Starts the runs of a workflow for the times of its schedule, and for its backfills.
+//! Starts the runs of a workflow for the times of its schedule.
 //!
 //! ```text
 //!   timer ──► are the earlier runs active? ──► new progress, and the runs in the outbox ──► next timer
 //! ```
 
-mod backfill;
+mod migration;
 mod progress;
+mod skipped;
 
 use std::collections::BTreeMap;
 
-pub use self::backfill::{Backfill, MAX_BACKFILL, timetable_of};
+pub use self::migration::FormerBackfill;
 pub use self::progress::{Due, Omission, Progress};
+pub use self::skipped::{SkipReason, Skipped};
+pub(super) use self::skipped::{note_omission, note_pause};
+use super::days::MAX_DAYS;
 use super::outbox::{self, Occasion, Start, Starts};
 use super::state::Draft;
 use super::workflows::WorkflowEntry;
 use super::{Error, Kind, Question, Subject};
-use crate::schedule::{Overlap, Timetable};
+use crate::schedule::{Overlap, Schedule, Timetable};
 use crate::units::{Duration, Timestamp};
 
 /// The value of `started_by` for runs of a schedule.
 pub const BY_SCHEDULE: &str = "schedule";
 /// Follows the workflow in the name of its schedule's entry in the outbox.
 const UNSENT: &str = "/schedule";
-/// How often a workflow checks whether the runs that it waits for have ended.
+/// How often a workflow with a queue checks whether its previous run has ended.
 const CHECK_RUNS: Duration = Duration::from_secs(1);
 
 /// Starts the due runs. `active` has the runs of earlier times, if they were asked for.
@@ -34,12 +38,17 @@ pub(super) fn advance(
     let Some(mut workflow) = d.get::<WorkflowEntry>(name)? else {
         return Ok(());
     };
+    let schedule = workflow.automation.schedule.clone();
+    let timetable = schedule.as_ref().and_then(Schedule::timetable);
+    for former in std::mem::take(&mut workflow.backfills) {
+        former.convert(d, name, timetable.as_ref())?;
+        d.put(name, &workflow)?;
+    }
     // A run in the outbox is not active yet, and has not ended.
     let unsent = format!("{name}{UNSENT}");
     if workflow.paused.is_some() {
         return Ok(());
     }
-    let schedule = workflow.automation.schedule.clone();
     if let Some(starts) = d.get::<Starts>(&unsent)? {
         let is_queued = schedule.is_some_and(|it| it.overlap == Overlap::Queue);
         if is_queued || !is_for_former_place(&starts, &workflow) {
@@ -53,11 +62,8 @@ pub(super) fn advance(
         d.wake(Kind::Schedule, name);
         return Ok(());
     }
-    let timetable = schedule
-        .as_ref()
-        .and_then(|it| Timetable::new(&it.times).ok());
     let (schedule, seed) = (schedule.as_ref().zip(timetable.as_ref()), seed(name));
-    let (progress, backfills) = (&mut workflow.progress, &mut workflow.backfills);
+    let (before, progress) = (workflow.progress.clone(), &mut workflow.progress);
     if let Some(timetable) = &timetable {
         progress.pass_moved_time(timetable);
     }
@@ -67,17 +73,8 @@ pub(super) fn advance(
     let previous = progress
         .last
         .filter(|_| due.is_some_and(|(it, _)| it.overlap != Overlap::Allow));
-    let mut needed = Vec::from_iter(previous);
-    for backfill in backfills.iter() {
-        if d.get::<Starts>(&backfill.entry(name))?.is_none() {
-            needed.extend(&backfill.running);
-        }
-    }
-    if !needed
-        .iter()
-        .all(|time| active.is_some_and(|it| it.contains_key(time)))
-    {
-        d.ask(Question::ActiveRuns(needed));
+    if let Some(time) = previous.filter(|time| active.is_none_or(|it| !it.contains_key(time))) {
+        d.ask(Question::ActiveRuns(vec![time]));
         return Ok(());
     }
     let is_active = |time: &Timestamp| active.and_then(|it| it.get(time)) == Some(&true);
@@ -92,30 +89,15 @@ pub(super) fn advance(
             occasion: Occasion::Schedule { time, replaces },
         }));
     }
-    let mut sent = vec![(unsent, runs)];
-    for backfill in backfills.iter_mut() {
-        let entry = backfill.entry(name);
-        if d.get::<Starts>(&entry)?.is_some() || sent.iter().any(|(it, _)| *it == entry) {
-            continue;
-        }
-        backfill.running.retain(is_active);
-        let times = backfill.advance(timetable.as_ref()).into_iter();
-        let runs = times.map(|time| Start {
-            by: backfill.by.clone(),
-            occasion: Occasion::Backfill { time },
-        });
-        sent.extend(Some((entry, Vec::from_iter(runs))).filter(|it| !it.1.is_empty()));
-    }
-    backfills.retain(|backfill| !backfill.is_done());
-
-    let waits = !backfills.is_empty() || !progress.queue.is_empty();
+    let waits = !progress.queue.is_empty();
     let check = waits.then(|| d.now.after(CHECK_RUNS));
     if let Some(at) = check.into_iter().chain(next(progress)).min() {
         d.wake_at(Kind::Schedule, name, at);
     }
-    for (entry, runs) in sent.into_iter().filter(|it| !it.1.is_empty()) {
-        outbox::send(d, &entry, &workflow, runs)?;
+    if !runs.is_empty() {
+        outbox::send(d, &unsent, &workflow, runs)?;
     }
+    note_omission(d, name, &workflow, &before)?;
     d.put(name, &workflow)
 }
 
@@ -132,7 +114,9 @@ pub(super) fn delivered(d: &mut Draft<'_>, entry: &Subject) -> Result<(), Error>
         && let (Some(schedule), None) = (&workflow.automation.schedule, &workflow.paused)
         && let Ok(timetable) = Timetable::new(&schedule.times)
     {
+        let before = workflow.progress.clone();
         schedule.keep_latest(&timetable, &mut workflow.progress, d.now, seed(name));
+        note_omission(d, name, &workflow, &before)?;
         d.put(name, &workflow)?;
     }
     Ok(())
@@ -143,7 +127,7 @@ fn is_for_former_place(starts: &Starts, workflow: &WorkflowEntry) -> bool {
     let moved_at = workflow.former_places.iter().map(|it| it.until).max();
     let is_earlier = |start: &Start| match start.occasion {
         Occasion::Schedule { time, .. } | Occasion::Backfill { time } => Some(time) <= moved_at,
-        Occasion::Event { .. } => false,
+        Occasion::Repeat(..) | Occasion::Event { .. } => false,
     };
     starts.version < workflow.version && starts.runs.iter().all(is_earlier)
 }

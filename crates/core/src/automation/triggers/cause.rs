@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::automation::news::{News, NewsEvent, Source};
-use crate::automation::outbox::{self, MAX_DEPTH, Occasion, Start};
+use crate::automation::outbox::{self, MAX_DEPTH, Occasion, Start, workflow_of};
 use crate::automation::state::Draft;
 use crate::automation::workflows::WorkflowEntry;
 use crate::automation::{Entry, Error, Kind, Question};
@@ -76,10 +76,6 @@ impl Cause {
     }
 }
 
-fn workflow_of(cause: &str) -> &str {
-    cause.split('/').next().unwrap_or_default()
-}
-
 /// Returns a cause with its workflow. Deletes the cause if the workflow is paused or deleted.
 fn read(d: &mut Draft<'_>, name: &str) -> Result<Option<(Cause, WorkflowEntry)>, Error> {
     let workflow = d.get::<WorkflowEntry>(workflow_of(name))?;
@@ -126,6 +122,10 @@ pub(in crate::automation) fn conclude(
             key: name.to_owned(),
             tags,
             values: facts.values,
+            time: match cause.news.event {
+                NewsEvent::RunEnded { time, .. } => time,
+                _ => None,
+            },
         },
     };
     outbox::send(d, name, &workflow, vec![start])

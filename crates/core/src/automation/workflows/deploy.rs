@@ -2,8 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::entries::{DefinitionEntry, FormerPlace, VersionEntry, WorkflowEntry, version_name};
+use super::entries::{
+    CodeEntry, DefinitionEntry, FormerPlace, VersionEntry, WorkflowEntry, version_name,
+};
 use crate::automation::Error;
+use crate::automation::schedules::note_omission;
 use crate::automation::state::Draft;
 use crate::automation::triggers::{self, Positions};
 use crate::definition::Definition;
@@ -24,6 +27,7 @@ pub struct Deployment {
     /// The token of the caller.
     pub author: String,
     pub note: String,
+    pub code: CodeEntry,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +50,7 @@ pub(super) fn deploy(
         owner,
         author,
         note,
+        code,
     } = new;
     let name = &definition.name;
     let mut workflow = d.get::<WorkflowEntry>(name)?.unwrap_or_default();
@@ -58,6 +63,10 @@ pub(super) fn deploy(
         number,
         is_new: known.is_none(),
     };
+    // The same content may have been committed to git since.
+    if code != CodeEntry::default() {
+        d.put(&version_name(name, number), &code)?;
+    }
     if workflow.version == number {
         return Ok(deployed);
     }
@@ -91,9 +100,11 @@ pub(super) fn deploy(
     }
     let (before, after) = (&workflow.automation, &definition.automation);
     triggers::replace(d, name, &before.triggers, &after.triggers, positions)?;
+    let progress = workflow.progress.clone();
     workflow
         .progress
         .deploy(before.schedule.as_ref(), after.schedule.as_ref(), d.now);
+    note_omission(d, name, &workflow, &progress)?;
     let workflow = WorkflowEntry {
         owner: definition.owner.or(&owner).clone(),
         doc: definition.doc.lines().next().unwrap_or_default().to_owned(),
@@ -138,5 +149,6 @@ fn remember_place(
 
 pub(super) fn delete_version(d: &mut Draft<'_>, name: &str) -> Result<(), Error> {
     d.delete::<VersionEntry>(name)?;
+    d.delete::<CodeEntry>(name)?;
     d.delete::<DefinitionEntry>(name)
 }

@@ -1,12 +1,14 @@
 //! The stored data of registered workflows.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::automation::Entry;
-use crate::automation::schedules::{Backfill, Progress};
+use crate::automation::schedules::{FormerBackfill, Progress};
 use crate::definition::{Automation, Replication};
 use crate::owner::Owner;
-use crate::run::Pause;
+use crate::run::{Pause, RunCode};
 use crate::units::Timestamp;
 
 /// A registered workflow. The name of the entry is the name of the workflow.
@@ -25,8 +27,9 @@ pub struct WorkflowEntry {
     pub progress: Progress,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<Pause>,
+    /// Only release 0.6 writes them here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub backfills: Vec<Backfill>,
+    pub backfills: Vec<FormerBackfill>,
     /// Why the last run could not be started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -72,6 +75,18 @@ pub struct DefinitionEntry(pub String);
 
 impl Entry for DefinitionEntry {
     const TABLE: &'static str = "definition/";
+}
+
+/// What the client knows about the code of a version, under the same name. Each run gets it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CodeEntry {
+    pub code: RunCode,
+    /// Such as the git commit.
+    pub tags: BTreeMap<String, String>,
+}
+
+impl Entry for CodeEntry {
+    const TABLE: &'static str = "version-code/";
 }
 
 /// Returns the name of a version's entries. They are sorted by number.

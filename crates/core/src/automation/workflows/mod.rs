@@ -6,9 +6,12 @@ mod entries;
 use serde::{Deserialize, Serialize};
 
 pub use self::deploy::{DeployedVersion, Deployment};
-pub use self::entries::{DefinitionEntry, FormerPlace, VersionEntry, WorkflowEntry, version_name};
+pub use self::entries::{
+    CodeEntry, DefinitionEntry, FormerPlace, VersionEntry, WorkflowEntry, version_name,
+};
+use super::backfills::{self, Backfill, Order};
 use super::outbox::Starts;
-use super::schedules::Backfill;
+use super::schedules::{Skipped, note_pause};
 use super::state::Draft;
 use super::triggers::{self, Positions};
 use super::{Error, Kind, Reply};
@@ -36,9 +39,14 @@ pub enum WorkflowChange {
         from: Timestamp,
         to: Timestamp,
         max_parallel: u32,
+        /// `None`: the times without a run.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        order: Option<Order>,
     },
     /// Start no more runs of backfills.
     StopBackfills,
+    /// The same for the backfill with this id.
+    StopBackfill(String),
 }
 
 pub(super) fn decide(d: &mut Draft<'_>, name: &str, request: Request) -> Result<Reply, Error> {
@@ -72,7 +80,11 @@ fn change(
         }
         WorkflowChange::Resume => {
             if workflow.paused.take().is_some() {
+                note_pause(d, name, &workflow)?;
                 workflow.progress.until = d.now;
+                for backfill in backfills::names(d, name)? {
+                    d.wake(Kind::Backfill, &backfill);
+                }
                 // So no leader starts runs for the events of the pause.
                 triggers::replace(d, name, &[], &workflow.automation.triggers, positions)?;
             }
@@ -81,24 +93,35 @@ fn change(
             from,
             to,
             max_parallel,
+            order,
         } => {
-            let new = Backfill::new(
-                name,
-                &workflow.automation,
+            let timetable = backfills::timetable_of(name, &workflow.automation)?;
+            let order = match order {
+                Some(order) => order,
+                None => {
+                    let times = backfills::times_in(&timetable, (from, to), d.now)?;
+                    Order::first_runs(format!("{}-{}", from.0, to.0), times)
+                }
+            };
+            let new = Backfill {
                 by,
-                (from, to),
+                from,
+                to,
                 max_parallel,
-                d.now,
-            )?;
-            let is_repeated = workflow
-                .backfills
-                .iter()
-                .any(|it| (it.from, it.to) == (from, to));
-            workflow.backfills.extend((!is_repeated).then_some(new));
+                ..Backfill::default()
+            };
+            backfills::require_room(d, name)?;
+            backfills::add(d, name, new, order)?;
         }
-        WorkflowChange::StopBackfills => workflow.backfills.clear(),
+        WorkflowChange::StopBackfills => stop_backfills(d, name)?,
+        WorkflowChange::StopBackfill(id) => backfills::remove(d, &backfills::name(name, &id))?,
     }
     d.put(name, &workflow)
+}
+
+fn stop_backfills(d: &mut Draft<'_>, workflow: &str) -> Result<(), Error> {
+    let names = backfills::names(d, workflow)?;
+    names.iter().try_for_each(|it| backfills::remove(d, it))
 }
 
 fn remove(d: &mut Draft<'_>, name: &str) -> Result<(), Error> {
@@ -120,5 +143,9 @@ fn remove(d: &mut Draft<'_>, name: &str) -> Result<(), Error> {
     for (unsent, _) in d.list::<Starts>(&prefix, usize::MAX)? {
         d.delete::<Starts>(&unsent)?;
     }
+    for (skipped, _) in d.list::<Skipped>(&prefix, usize::MAX)? {
+        d.delete::<Skipped>(&skipped)?;
+    }
+    stop_backfills(d, name)?;
     d.delete::<WorkflowEntry>(name)
 }

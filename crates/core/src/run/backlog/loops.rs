@@ -4,7 +4,7 @@ use crate::definition::{Definition, NodeKind};
 use crate::ids::{IterPath, NodeId};
 use crate::run::key::{Family, Scan};
 use crate::run::plan::Plan;
-use crate::run::record::{GroupProgress, StepState};
+use crate::run::record::StepState;
 use crate::run::records::Records;
 use crate::run::state::{group, header, status, summary};
 
@@ -85,9 +85,7 @@ pub(super) fn count(plan: &Plan, records: &dyn Records, around: NodeId, step: No
         return left;
     }
     let allowed = loops.iter().filter_map(|(key, _)| {
-        let GroupProgress::ForEach(progress) = group(records, key.instance()?)?.kind else {
-            return None;
-        };
+        let progress = group(records, key.instance()?)?.kind.as_loop()?;
         let room = max_parallel
             .unwrap_or(u32::MAX)
             .saturating_sub(progress.running);

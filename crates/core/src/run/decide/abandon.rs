@@ -1,7 +1,5 @@
 //! Ends a run without its definition.
 
-use std::collections::BTreeMap;
-
 use super::truncate;
 use crate::run::apply::apply;
 use crate::run::event::RunEvent;
@@ -31,13 +29,7 @@ pub fn abandon(
     let mut events: Vec<RunEvent> = live
         .iter()
         .filter_map(|(key, _)| key.instance().cloned())
-        .map(|instance| RunEvent::StepEnded {
-            instance,
-            state: StepState::Killed,
-            failure: None,
-            outputs: BTreeMap::new(),
-            at: now,
-        })
+        .map(|instance| RunEvent::bare_end(instance, StepState::Killed, now))
         .collect();
     let mut after = RecordOverlay::new(records);
     events.iter().for_each(|event| apply(&mut after, event));

@@ -6,12 +6,12 @@ use super::{Rejected, Transition, back_off, outputs, truncate};
 use crate::definition::{Builtin, Step, StepKind, UnreachablePolicy};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::run::event::{LateReport, RunEvent};
-use crate::run::failure::{Failure, FailureClass};
-use crate::run::input::Outcome;
+use crate::run::failure::{Failure, FailureCause, FailureClass};
+use crate::run::input::{Input, Outcome};
 use crate::run::journal::Cause;
 use crate::run::limits;
 use crate::run::reads::Reads;
-use crate::run::record::{AttemptPlacement, KillReason, StepPhase, StepRecord, StepState};
+use crate::run::record::{KillReason, StepPhase, StepRecord, StepState};
 use crate::run::state::header;
 use crate::run::training::SavedFolder;
 use crate::sizing::Usage;
@@ -48,38 +48,103 @@ impl Transition<'_> {
         Ok(None)
     }
 
-    pub(super) fn requested(
+    /// Handles an update from an attempt that has not ended. An update that does not fit the state of the step changes nothing.
+    pub(super) fn attempt_moved(
         &mut self,
         instance: &Instance,
         attempt: Attempt,
+        update: &Input,
     ) -> Result<(), Rejected> {
-        let record = self.current(instance, attempt, LateReport::Alive)?;
-        if record.is_some_and(|record| record.state == StepState::Ready) {
-            self.emit(RunEvent::AttemptRequested {
-                instance: instance.clone(),
-                attempt,
-                at: self.now,
-            });
-        }
-        Ok(())
-    }
-
-    pub(super) fn returned(
-        &mut self,
-        instance: &Instance,
-        attempt: Attempt,
-    ) -> Result<(), Rejected> {
-        let record = self.current(instance, attempt, LateReport::Alive)?;
-        if record
-            .and_then(|it| it.place)
-            .is_some_and(|it| it.agent.worker.is_some())
-        {
-            self.emit(RunEvent::AttemptReturned {
-                instance: instance.clone(),
-                attempt,
-                at: self.now,
-            });
-        }
+        let Some(record) = self.current(instance, attempt, LateReport::Alive)? else {
+            return Ok(());
+        };
+        let (instance, at, place) = (instance.clone(), self.now, record.place.as_deref());
+        let is_waiting = record.awaits_launch() && record.kill.is_none();
+        let shorten = |reason: &str| truncate(reason, limits::REASON_BYTES).to_owned();
+        let event = match update {
+            Input::Requested { .. } if record.state == StepState::Ready => {
+                RunEvent::AttemptRequested {
+                    instance,
+                    attempt,
+                    at,
+                }
+            }
+            Input::Returned { .. } if place.is_some_and(|it| it.agent.worker.is_some()) => {
+                RunEvent::AttemptReturned {
+                    instance,
+                    attempt,
+                    at,
+                }
+            }
+            // An attempt that has an agent does not move to another pool, because it may run there.
+            Input::PoolChanged {
+                from, to, reason, ..
+            } if is_waiting && place.is_none_or(|it| it.agent.is_empty()) => {
+                RunEvent::AttemptPoolChanged {
+                    instance,
+                    attempt,
+                    from: from.clone(),
+                    to: to.clone(),
+                    reason: shorten(reason),
+                    at,
+                }
+            }
+            Input::Launching { .. } if is_waiting && self.is_paused() => {
+                self.request_kill(&instance, attempt, KillReason::Withdrawn);
+                return Ok(());
+            }
+            Input::Launching {
+                pool,
+                agent,
+                host,
+                mates,
+                ..
+            } => {
+                let is_elsewhere = place
+                    .is_none_or(|it| it.agent != *agent || it.host != *host || it.mates != *mates);
+                let has_moved = record.state == StepState::Launching && is_elsewhere;
+                if !record.awaits_launch() && !has_moved {
+                    return Ok(());
+                }
+                RunEvent::AttemptLaunching {
+                    instance,
+                    attempt,
+                    pool: pool.clone(),
+                    agent: agent.clone(),
+                    host: host.clone(),
+                    mates: mates.clone(),
+                    at,
+                }
+            }
+            Input::Running { url, .. }
+                if record.state != StepState::Running
+                    || (url.is_some() && place.is_none_or(|it| it.url != *url)) =>
+            {
+                let (step, since) = (
+                    self.plan.step(instance.node),
+                    record.started_at.unwrap_or(at),
+                );
+                RunEvent::AttemptRunning {
+                    instance,
+                    attempt,
+                    url: url.clone(),
+                    timer: step.and_then(|step| latest_end(step, since)),
+                    at,
+                }
+            }
+            Input::Unreachable { reason, .. } if record.state != StepState::Unreachable => {
+                let timer = self.unreachable_until(&instance, &record);
+                RunEvent::AttemptUnreachable {
+                    instance,
+                    attempt,
+                    reason: reason.as_deref().map(shorten),
+                    timer,
+                    at,
+                }
+            }
+            _ => return Ok(()),
+        };
+        self.emit(event);
         Ok(())
     }
 
@@ -89,10 +154,8 @@ impl Transition<'_> {
         attempt: Attempt,
         folder: &SavedFolder,
     ) {
-        let is_first = self.step_record(instance).is_some_and(|record| {
-            record.attempt == attempt && record.phase == StepPhase::Attempt && record.left.is_none()
-        });
-        if is_first {
+        let record = self.step_record(instance);
+        if record.is_some_and(|it| it.is_in_attempt(attempt) && it.left.is_none()) {
             self.emit(RunEvent::FilesLeft {
                 instance: instance.clone(),
                 attempt,
@@ -105,132 +168,13 @@ impl Transition<'_> {
     }
 
     pub(super) fn report_written(&mut self, instance: &Instance, attempt: Attempt) {
-        let is_first = self.step_record(instance).is_some_and(|record| {
-            record.attempt == attempt && record.phase == StepPhase::Attempt && !record.has_report
-        });
-        if is_first {
+        let record = self.step_record(instance);
+        if record.is_some_and(|it| it.is_in_attempt(attempt) && !it.has_report) {
             self.emit(RunEvent::ReportWritten {
                 instance: instance.clone(),
                 attempt,
             });
         }
-    }
-
-    /// Moves a waiting attempt to another pool. An attempt that has an agent does not move, because
-    /// it may run there.
-    pub(super) fn pool_changed(
-        &mut self,
-        instance: &Instance,
-        attempt: Attempt,
-        [from, to]: [&String; 2],
-        reason: &str,
-    ) -> Result<(), Rejected> {
-        let Some(record) = self.current(instance, attempt, LateReport::Alive)? else {
-            return Ok(());
-        };
-        let placed = record
-            .place
-            .as_ref()
-            .is_some_and(|place| !place.agent.is_empty());
-        if record.awaits_launch() && !placed && record.kill.is_none() {
-            self.emit(RunEvent::AttemptPoolChanged {
-                instance: instance.clone(),
-                attempt,
-                from: from.clone(),
-                to: to.clone(),
-                reason: truncate(reason, limits::REASON_BYTES).to_owned(),
-                at: self.now,
-            });
-        }
-        Ok(())
-    }
-
-    pub(super) fn launching(
-        &mut self,
-        instance: &Instance,
-        attempt: Attempt,
-        AttemptPlacement {
-            pool,
-            agent,
-            host,
-            mates,
-            ..
-        }: AttemptPlacement,
-    ) -> Result<(), Rejected> {
-        let Some(record) = self.current(instance, attempt, LateReport::Alive)? else {
-            return Ok(());
-        };
-        if record.awaits_launch() && record.kill.is_none() && self.is_paused() {
-            self.withdraw(instance, attempt);
-            return Ok(());
-        }
-        let elsewhere = || {
-            record.place.as_ref().is_none_or(|place| {
-                place.agent != agent || place.host != host || place.mates != mates
-            })
-        };
-        if record.awaits_launch() || (record.state == StepState::Launching && elsewhere()) {
-            let instance = instance.clone();
-            self.emit(RunEvent::AttemptLaunching {
-                instance,
-                attempt,
-                pool,
-                agent,
-                host,
-                mates,
-                at: self.now,
-            });
-        }
-        Ok(())
-    }
-
-    pub(super) fn running(
-        &mut self,
-        instance: &Instance,
-        attempt: Attempt,
-        url: Option<&String>,
-    ) -> Result<(), Rejected> {
-        let Some(record) = self.current(instance, attempt, LateReport::Alive)? else {
-            return Ok(());
-        };
-        let known = record.place.as_ref().and_then(|place| place.url.as_ref());
-        if record.state == StepState::Running && (url.is_none() || url == known) {
-            return Ok(());
-        }
-        let since = record.started_at.unwrap_or(self.now);
-        let step = self.plan.step(instance.node);
-        let timer = step.and_then(|step| latest_end(step, since));
-        let (instance, url) = (instance.clone(), url.cloned());
-        self.emit(RunEvent::AttemptRunning {
-            instance,
-            attempt,
-            url,
-            timer,
-            at: self.now,
-        });
-        Ok(())
-    }
-
-    pub(super) fn unreachable(
-        &mut self,
-        instance: &Instance,
-        attempt: Attempt,
-        reason: Option<&str>,
-    ) -> Result<(), Rejected> {
-        let record = self.current(instance, attempt, LateReport::Alive)?;
-        if let Some(record) = record.filter(|record| record.state != StepState::Unreachable) {
-            let timer = self.unreachable_until(instance, &record);
-            let reason = reason.map(|reason| truncate(reason, limits::REASON_BYTES).to_owned());
-            let instance = instance.clone();
-            self.emit(RunEvent::AttemptUnreachable {
-                instance,
-                attempt,
-                reason,
-                timer,
-                at: self.now,
-            });
-        }
-        Ok(())
     }
 
     /// Returns when to stop waiting for an attempt that becomes unreachable now. `None`: never.
@@ -331,6 +275,9 @@ impl Transition<'_> {
                 self.retry_or_fail(instance, record, self.timeout_failure(instance), None);
             }
             Some(KillReason::Withdrawn) => self.withdrawn(instance, record),
+            None if failure.cause == Some(FailureCause::DataMissing) => {
+                self.data_is_missing(instance, record, failure);
+            }
             None => self.retry_or_fail(instance, record, failure, None),
         }
     }
@@ -371,9 +318,12 @@ impl Transition<'_> {
                 Some((saved_at, started_at)) if saved_at >= started_at => 1,
                 _ => failures.saturating_add(1),
             };
+            let chosen = self.plan.step(instance.node).and_then(|it| it.retry_delay);
+            let chosen = chosen
+                .filter(|_| matches!(failure.class, FailureClass::Step | FailureClass::Timeout));
             let wait = || {
-                self.task(instance, record.attempt)
-                    .map(|t| back_off(&t, failure.class, in_a_row))
+                let task = self.task(instance, record.attempt);
+                chosen.or(task.map(|t| back_off(&t, failure.class, in_a_row)))
             };
             let retry_at = given_up.unwrap_or_else(|| self.now.after(wait().unwrap_or_default()));
             self.emit(RunEvent::AttemptFailed {
@@ -406,7 +356,7 @@ impl Transition<'_> {
         Failure::new(FailureClass::Timeout, message)
     }
 
-    fn task(&self, instance: &Instance, attempt: Attempt) -> Option<TaskId> {
+    pub(super) fn task(&self, instance: &Instance, attempt: Attempt) -> Option<TaskId> {
         Some(TaskId {
             run: header(&self.records)?.id.clone(),
             step: self.plan.step(instance.node)?.name.clone(),
@@ -414,6 +364,28 @@ impl Transition<'_> {
             attempt,
             rank: 0,
         })
+    }
+
+    pub(super) fn request_kill(
+        &mut self,
+        instance: &Instance,
+        attempt: Attempt,
+        reason: KillReason,
+    ) {
+        self.emit(RunEvent::KillRequested {
+            instance: instance.clone(),
+            attempt,
+            reason,
+            at: self.now,
+        });
+    }
+
+    pub(super) fn move_timer(&mut self, instance: &Instance, attempt: Attempt, timer: Timestamp) {
+        self.emit(RunEvent::TimerMoved {
+            instance: instance.clone(),
+            attempt,
+            timer,
+        });
     }
 
     /// Handles a timer. It is ignored if the step no longer waits for it.
@@ -431,12 +403,7 @@ impl Transition<'_> {
             return;
         };
         if self.now < due {
-            let instance = instance.clone();
-            return self.emit(RunEvent::TimerMoved {
-                instance,
-                attempt,
-                timer: due,
-            });
+            return self.move_timer(instance, attempt, due);
         }
         if record.phase == StepPhase::BackOff {
             if self.state().is_needed(instance) {
@@ -445,13 +412,7 @@ impl Transition<'_> {
         } else if record.state == StepState::Unreachable {
             self.give_up(instance, &record);
         } else if record.kill.is_none() {
-            let (instance, reason) = (instance.clone(), KillReason::Timeout);
-            self.emit(RunEvent::KillRequested {
-                instance,
-                attempt,
-                reason,
-                at: self.now,
-            });
+            self.request_kill(instance, attempt, KillReason::Timeout);
         }
     }
 
@@ -460,25 +421,20 @@ impl Transition<'_> {
         if self.end_paused_trial(instance) {
             return;
         }
-        let failure = match record.kill {
-            Some(KillReason::Withdrawn) => return self.withdrawn(instance, record),
-            Some(KillReason::Timeout) => self.timeout_failure(instance),
-            Some(KillReason::Cancelled | KillReason::OtherBranchWon) => {
-                unreachable_failure(limits::UNWANTED_GRACE)
+        let policy = self.plan.step(instance.node).map(|step| step.unreachable);
+        let failure = match (record.kill, policy) {
+            (Some(KillReason::Withdrawn), _) => return self.withdrawn(instance, record),
+            (Some(KillReason::Cancelled | KillReason::OtherBranchWon), _) => {
+                let failure = Some(unreachable_failure(limits::UNWANTED_GRACE));
+                return self.end_step(instance, StepState::Killed, failure, BTreeMap::new());
             }
-            None => match self.plan.step(instance.node).map(|step| step.unreachable) {
-                // Only the step's own timeout ends this wait.
-                Some(UnreachablePolicy::Wait) => self.timeout_failure(instance),
-                Some(UnreachablePolicy::ReplaceAfter(grace)) => unreachable_failure(grace),
-                None => unreachable_failure(limits::UNWANTED_GRACE),
-            },
+            // Only the step's own timeout ends the wait of this policy.
+            (Some(KillReason::Timeout), _) | (None, Some(UnreachablePolicy::Wait)) => {
+                self.timeout_failure(instance)
+            }
+            (None, Some(UnreachablePolicy::ReplaceAfter(grace))) => unreachable_failure(grace),
+            (None, None) => unreachable_failure(limits::UNWANTED_GRACE),
         };
-        if matches!(
-            record.kill,
-            Some(KillReason::Cancelled | KillReason::OtherBranchWon)
-        ) {
-            return self.end_step(instance, StepState::Killed, Some(failure), BTreeMap::new());
-        }
         self.retry_or_fail(instance, record, failure, Some(self.now));
         let waits = self
             .step_record(instance)

@@ -20,8 +20,13 @@ pub fn back_off(task: &TaskId, class: FailureClass, failures: u16) -> Duration {
     let doubled = first
         .saturating_mul(1 << u32::from(failures.saturating_sub(1)).min(20))
         .min(limit);
-    let spread = doubled / 2;
-    Duration(doubled - spread / 2 + hash(&task.to_string()) % (spread + 1))
+    varied(task, Duration(doubled))
+}
+
+/// Changes a delay by up to a quarter.
+pub(super) fn varied(task: &TaskId, Duration(delay): Duration) -> Duration {
+    let spread = delay / 2;
+    Duration(delay - spread / 2 + hash(&task.to_string()) % (spread + 1))
 }
 
 /// FNV-1a with the final mixing of SplitMix64. Unlike the hashers of the standard library, it never

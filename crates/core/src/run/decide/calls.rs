@@ -43,9 +43,7 @@ impl Transition<'_> {
         request: &Request,
     ) -> Result<(), Rejected> {
         self.check(instance, attempt)?;
-        let is_current = |it: StepRecord| {
-            it.attempt == attempt && it.phase == StepPhase::Attempt && it.kill.is_none()
-        };
+        let is_current = |it: StepRecord| it.is_in_attempt(attempt) && it.kill.is_none();
         if !self.step_record(instance).is_some_and(is_current) || !self.state().is_awaited(instance)
         {
             return Ok(());
@@ -125,6 +123,16 @@ impl Transition<'_> {
         }
     }
 
+    /// Adds a warning about a step, unless the run has it already, or has many.
+    pub(super) fn note(&mut self, instance: &Instance, note: &str) {
+        const MAX_WARNINGS: usize = 20;
+        let note = truncate(note, limits::REASON_BYTES).replace(char::is_control, " ");
+        let known = journal(&self.records).warnings;
+        if known.len() < MAX_WARNINGS && !known.contains(&note) {
+            self.change(instance, Change::Warned(note));
+        }
+    }
+
     fn take_turn(&mut self, function: &Instance, turn: &Turn) -> Result<(), Rejected> {
         if journal(&self.records).moments.saturating_add(turn.size()) > limits::MOMENTS {
             return Err(refused(format!(
@@ -195,7 +203,7 @@ impl Transition<'_> {
         }
         let mut definition = Definition::clone(self.plan.definition());
         let first = definition.nodes.len();
-        definition.add_callee(callee.nodes.clone());
+        definition.add_callee(callee.clone());
         let plan = Plan::new(Arc::new(definition)).map_err(|problems| {
             refused(Vec::from_iter(problems.iter().map(ToString::to_string)).join("; "))
         })?;
@@ -210,8 +218,9 @@ impl Transition<'_> {
             .filter(|(node, _)| is_new(node))
             .map(|(_, it)| it.name.clone())
             .collect();
-        let nodes =
-            serde_json::to_string(&callee.nodes).map_err(|error| refused(error.to_string()))?;
+        let nodes = callee
+            .to_stored()
+            .map_err(|error| refused(error.to_string()))?;
         let submitted = header(&self.records)
             .map(|it| it.definition.clone())
             .unwrap_or_default();
@@ -252,10 +261,8 @@ impl Transition<'_> {
             .plan
             .call(call.id)
             .ok_or_else(|| refused("its callee is unknown"))?;
-        let mut total = match group(&self.records, &calls).map(|it| it.kind.clone()) {
-            Some(GroupProgress::ForEach(progress)) => progress.next,
-            _ => 0,
-        };
+        let known = group(&self.records, &calls).and_then(|it| it.kind.as_loop());
+        let mut total = known.map_or(0, |it| it.next);
         if call.id.1 > total || self.state().is_current(&body) {
             return Err(refused("it is not the next call of its callee"));
         }
@@ -280,10 +287,7 @@ impl Transition<'_> {
             next: total,
             ..LoopProgress::default()
         };
-        self.emit(RunEvent::Entered {
-            instance: calls,
-            group: GroupProgress::ForEach(progress),
-        });
+        self.begin(&calls, GroupProgress::ForEach(progress));
         let [fingerprint, place] =
             [&call.fingerprint, &call.place].map(|it| truncate(it, LABEL_BYTES).to_owned());
         self.change(
@@ -330,21 +334,17 @@ impl Transition<'_> {
                     ..suspension
                 }),
             );
-            self.wake(function, suspension.attempt, self.now);
+            self.wake(&function, suspension.attempt, self.now);
         }
     }
 
     /// Starts the next attempt of a suspended function. With a timer, it also starts at the end of a pause.
-    fn wake(&mut self, instance: Instance, attempt: Attempt, timer: Timestamp) {
+    fn wake(&mut self, instance: &Instance, attempt: Attempt, timer: Timestamp) {
         if self
-            .step_record(&instance)
+            .step_record(instance)
             .is_some_and(|it| it.attempt == attempt && it.phase == StepPhase::BackOff)
         {
-            self.emit(RunEvent::TimerMoved {
-                instance,
-                attempt,
-                timer,
-            });
+            self.move_timer(instance, attempt, timer);
         }
     }
 
@@ -368,7 +368,7 @@ impl Transition<'_> {
                     at: self.now,
                 });
                 if let Some(timer) = suspension.is_over.then_some(self.now).or(suspension.timer) {
-                    self.wake(instance.clone(), attempt, timer);
+                    self.wake(instance, attempt, timer);
                 }
             }
             None if !journal.is_unwinding || !matches!(outcome, Outcome::Succeeded { .. }) => {

@@ -36,15 +36,9 @@ impl Transition<'_> {
         match plan.kind(instance.node) {
             NodeKind::Step(step) => self.enter_step(instance, step),
             NodeKind::Sequence(children) => {
-                self.emit(RunEvent::Entered {
-                    instance: instance.clone(),
-                    group: GroupProgress::Sequence,
-                });
+                self.begin(&instance, GroupProgress::Sequence);
                 match children.first() {
-                    Some(first) => self.queue.push_back(Task::Enter(Instance {
-                        node: *first,
-                        path: instance.path,
-                    })),
+                    Some(first) => self.queue.push_back(Task::Enter(instance.at(*first))),
                     None => self.end(instance, Ok(())),
                 }
             }
@@ -53,10 +47,7 @@ impl Transition<'_> {
                     succeeded: 0,
                     failed: 0,
                 };
-                self.emit(RunEvent::Entered {
-                    instance: instance.clone(),
-                    group,
-                });
+                self.begin(&instance, group);
                 // A dynamic function enters its callees itself.
                 for branch in branches.iter().filter(|it| !plan.kind(**it).is_calls()) {
                     let branch = instance.at(*branch);
@@ -81,15 +72,9 @@ impl Transition<'_> {
                 let group = GroupProgress::When {
                     taken: taken.as_ref().ok().copied(),
                 };
-                self.emit(RunEvent::Entered {
-                    instance: instance.clone(),
-                    group,
-                });
+                self.begin(&instance, group);
                 match taken.map(|taken| if taken { Some(*then) } else { *otherwise }) {
-                    Ok(Some(branch)) => self.queue.push_back(Task::Enter(Instance {
-                        node: branch,
-                        path: instance.path,
-                    })),
+                    Ok(Some(branch)) => self.queue.push_back(Task::Enter(instance.at(branch))),
                     Ok(None) => self.end(instance, Ok(())),
                     Err(error) => self.end(instance, Err(format!("when: {error}").into())),
                 }
@@ -98,6 +83,12 @@ impl Transition<'_> {
                 self.enter_repeat(instance, *body, until, known)
             }
         }
+    }
+
+    /// Begins an inner node with this progress.
+    pub(super) fn begin(&mut self, instance: &Instance, group: GroupProgress) {
+        let instance = instance.clone();
+        self.emit(RunEvent::Entered { instance, group });
     }
 
     /// Ends an inner node.
@@ -135,10 +126,7 @@ impl Transition<'_> {
                 };
                 let mut later = children.iter().skip(plan.position(child.node) + 1);
                 match later.find(|next| end.is_ok() || plan.is_cleanup(**next)) {
-                    Some(next) => self.queue.push_back(Task::Enter(Instance {
-                        node: *next,
-                        path: parent.path,
-                    })),
+                    Some(next) => self.queue.push_back(Task::Enter(parent.at(*next))),
                     None => self.end(parent, end),
                 }
             }

@@ -41,12 +41,10 @@ impl Rules {
 
 impl Transition<'_> {
     pub(super) fn enter_loop(&mut self, instance: Instance, known: Option<GroupProgress>) {
-        let total = match known {
+        let total = match known.and_then(|it| it.as_loop()?.total) {
             // After a retry, the lists are still stored.
-            Some(GroupProgress::ForEach(LoopProgress {
-                total: Some(total), ..
-            })) => Ok(total),
-            _ => match self.list_items(&instance) {
+            Some(total) => Ok(total),
+            None => match self.list_items(&instance) {
                 Ok(Some(total)) => Ok(total),
                 // The next transition stores the rest, and enters the loop.
                 Ok(None) => return self.set_todo(instance),
@@ -57,10 +55,7 @@ impl Transition<'_> {
             total: total.as_ref().ok().copied(),
             ..LoopProgress::default()
         };
-        self.emit(RunEvent::Entered {
-            instance: instance.clone(),
-            group: GroupProgress::ForEach(progress),
-        });
+        self.begin(&instance, GroupProgress::ForEach(progress));
         match total {
             Ok(_) => self.advance(instance, progress, None, false),
             Err(error) => self.end(instance, Err(error)),
@@ -94,16 +89,13 @@ impl Transition<'_> {
     /// Starts more iterations where an earlier transition stopped. Returns false if the loop is not
     /// active.
     pub(super) fn continue_loop(&mut self, instance: &Instance) -> bool {
-        match self.group_record(instance) {
-            Some(group) if group.state == GroupState::Active => match group.kind {
-                GroupProgress::ForEach(progress) => {
-                    self.advance(instance.clone(), progress, None, true);
-                    true
-                }
-                _ => false,
-            },
-            _ => false,
-        }
+        let group = self.group_record(instance);
+        let active = group.filter(|it| it.state == GroupState::Active);
+        let Some(progress) = active.and_then(|it| it.kind.as_loop()) else {
+            return false;
+        };
+        self.advance(instance.clone(), progress, None, true);
+        true
     }
 
     /// Returns whether a loop is at its `max_parallel`, and late cleanups have some of the places.

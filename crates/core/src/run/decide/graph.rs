@@ -16,13 +16,11 @@ const LEFT_OUT: &str = "a step was not a part of the last retry";
 
 impl Transition<'_> {
     pub(super) fn enter_graph(&mut self, instance: &Instance, graph: &Graph) {
-        self.emit(RunEvent::Entered {
-            instance: instance.clone(),
-            group: GroupProgress::Parallel {
-                succeeded: 0,
-                failed: 0,
-            },
-        });
+        let group = GroupProgress::Parallel {
+            succeeded: 0,
+            failed: 0,
+        };
+        self.begin(instance, group);
         for (child, after) in graph.children.iter().zip(&graph.after) {
             if after.is_empty() {
                 self.start_child(instance.at(*child));

@@ -4,13 +4,15 @@ use serde_json::Value;
 
 use super::Transition;
 use crate::definition::{Items, NodeKind};
-use crate::ids::Instance;
+use crate::ids::{Instance, NodeId};
 use crate::run::event::RunEvent;
 use crate::run::key::RecordKey;
 use crate::run::limits;
+use crate::run::record::GroupProgress;
 use crate::run::record::{ItemsList, Record};
 use crate::run::records::Records;
 use crate::run::scope::Scope;
+use crate::run::state::{group, summary};
 use crate::search::MAX_TRIALS;
 
 /// The lists of a loop as records: an index, and chunks of values.
@@ -113,6 +115,14 @@ impl Transition<'_> {
         let iterations = lists
             .iterations(over, *zip)
             .map_err(|error| format!("for_each: {error}"))?;
+        let all = self.with_outer_loops(instance, *body, iterations);
+        if all > u64::from(limits::ITERATIONS) {
+            let most = limits::ITERATIONS;
+            return Err(format!(
+                "for_each: with the loops around it, {all} iterations are more than the limit of {most}; do more work in each"
+            )
+            .into());
+        }
         if iterations > MAX_TRIALS && self.plan.step(*body).is_some_and(|it| it.search.is_some()) {
             return Err(format!(
                 "search: {iterations} trials are more than the limit of {MAX_TRIALS}"
@@ -120,6 +130,40 @@ impl Transition<'_> {
             .into());
         }
         Ok(self.store_lists(instance, lists).then_some(iterations))
+    }
+
+    /// Returns the least number of iterations that a loop has in the whole run.
+    fn with_outer_loops(&self, instance: &Instance, body: NodeId, iterations: u32) -> u64 {
+        let outer = self.plan.loops(instance.node);
+        if outer.is_empty() {
+            return iterations.into();
+        }
+        // The iterations of these loops have the same lists. A condition in between may skip some.
+        let same = outer
+            .iter()
+            .enumerate()
+            .skip(self.plan.lists_of(instance).path.0.len());
+        let ancestors = Vec::from_iter(self.plan.definition().ancestors(instance.node));
+        let is_certain = |around: &NodeId| {
+            let mut between = ancestors.iter().take_while(|it| *it != around);
+            between.all(|it| !matches!(self.plan.kind(*it), NodeKind::When { .. }))
+        };
+        let totals = same
+            .filter(|it| is_certain(it.1))
+            .filter_map(|(level, around)| {
+                let around = Instance::new(*around, instance.path.prefix(level));
+                match group(&self.records, &around)?.kind {
+                    GroupProgress::ForEach(progress) => progress.total,
+                    _ => None,
+                }
+            });
+        let planned = totals.fold(u64::from(iterations), |all, it| {
+            all.saturating_mul(it.into())
+        });
+        let mut steps = self.plan.subtree(body).into_iter();
+        let first = steps.find(|it| self.plan.step(*it).is_some());
+        let counts = first.map(|it| summary(&self.records, it).counts);
+        planned.max(counts.into_iter().flatten().map(u64::from).sum())
     }
 
     fn evaluate_lists(
@@ -139,9 +183,10 @@ impl Transition<'_> {
                 }),
                 Items::Computed(expression) => {
                     let scope = Scope::new(self.plan, &self.records, instance);
-                    let values = self.plan.expression(expression).and_then(|compiled| {
-                        scope.evaluate(compiled.references(), |context| compiled.list(context))
-                    });
+                    let values = self
+                        .plan
+                        .expression(expression)
+                        .and_then(|it| scope.list(it));
                     let values = values.map_err(|error| in_variable(error.to_string()))?;
                     lists.add(values).map_err(in_variable)?;
                 }

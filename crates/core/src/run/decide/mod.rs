@@ -15,6 +15,7 @@ mod backoff;
 mod calls;
 mod cleanup;
 mod control;
+mod data_wait;
 mod flow;
 mod for_each;
 mod graph;
@@ -39,7 +40,7 @@ use super::event::RunEvent;
 use super::input::Input;
 use super::limits;
 use super::plan::Plan;
-use super::record::{AttemptPlacement, FlowEnd, GroupRecord, RunState, StepRecord};
+use super::record::{FlowEnd, GroupRecord, RunState, StepRecord};
 use super::records::{RecordOverlay, Records};
 use super::state::{self, State};
 use crate::ids::{Attempt, Instance, IterPath};
@@ -186,6 +187,10 @@ impl Transition<'_> {
                     doubts.iter().for_each(|it| self.doubt(instance, it));
                 }
             }
+            Input::Noted { instance, note } => {
+                self.check(instance, Attempt(0))?;
+                self.note(instance, note);
+            }
             Input::RetryIterations {
                 selection,
                 from,
@@ -210,42 +215,20 @@ impl Transition<'_> {
                 self.check(instance, Attempt(0))?;
                 self.taken_over(instance, taken);
             }
-            Input::Requested { instance, attempt } => self.requested(instance, *attempt)?,
-            Input::Returned { instance, attempt } => self.returned(instance, *attempt)?,
-            Input::PoolChanged {
-                instance,
-                attempt,
-                from,
-                to,
-                reason,
-            } => self.pool_changed(instance, *attempt, [from, to], reason)?,
-            Input::Launching {
-                instance,
-                attempt,
-                pool,
-                agent,
-                host,
-                mates,
-            } => {
-                let place = AttemptPlacement {
-                    pool: pool.clone(),
-                    agent: agent.clone(),
-                    host: host.clone(),
-                    url: None,
-                    mates: mates.clone(),
-                };
-                self.launching(instance, *attempt, place)?;
+            Input::Requested { instance, attempt }
+            | Input::Returned { instance, attempt }
+            | Input::PoolChanged {
+                instance, attempt, ..
             }
-            Input::Running {
-                instance,
-                attempt,
-                url,
-            } => self.running(instance, *attempt, url.as_ref())?,
-            Input::Unreachable {
-                instance,
-                attempt,
-                reason,
-            } => self.unreachable(instance, *attempt, reason.as_deref())?,
+            | Input::Launching {
+                instance, attempt, ..
+            }
+            | Input::Running {
+                instance, attempt, ..
+            }
+            | Input::Unreachable {
+                instance, attempt, ..
+            } => self.attempt_moved(instance, *attempt, input)?,
             Input::FilesLeft {
                 instance,
                 attempt,

@@ -5,7 +5,7 @@ use crate::ids::{Attempt, Instance, IterPath};
 use crate::run::event::RunEvent;
 use crate::run::input::Outcome;
 use crate::run::reads::Reads;
-use crate::run::record::{StepPhase, StepState};
+use crate::run::record::StepState;
 use crate::run::state::{reads_of, stored_reads, summary};
 
 impl Transition<'_> {
@@ -16,7 +16,7 @@ impl Transition<'_> {
         reads: &Reads,
     ) {
         let record = self.step_record(instance);
-        if record.is_some_and(|it| it.attempt == attempt && it.phase == StepPhase::Attempt) {
+        if record.is_some_and(|it| it.is_in_attempt(attempt)) {
             let all = reads.clone().after(self.reads_of_checkpoint(instance));
             self.observe(instance, Some(&all));
         }

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::{Rejected, Transition, truncate};
-use crate::ids::{Attempt, Instance, IterPath, NodeId};
+use crate::ids::{Instance, IterPath, NodeId};
 use crate::run::event::RunEvent;
 use crate::run::limits;
 use crate::run::record::{
@@ -91,16 +91,6 @@ impl Transition<'_> {
         true
     }
 
-    /// Requests the end of an attempt that was not launched yet.
-    pub(super) fn withdraw(&mut self, instance: &Instance, attempt: Attempt) {
-        self.emit(RunEvent::KillRequested {
-            instance: instance.clone(),
-            attempt,
-            reason: KillReason::Withdrawn,
-            at: self.now,
-        });
-    }
-
     /// Continues after the end of an attempt that was withdrawn.
     pub(super) fn withdrawn(&mut self, instance: &Instance, record: &StepRecord) {
         let state = match record.skipped_by {
@@ -160,19 +150,13 @@ impl Transition<'_> {
         match record {
             Some(record) if record.phase == StepPhase::Attempt => {
                 if record.kill.is_none() {
-                    self.withdraw(&instance, record.attempt);
+                    self.request_kill(&instance, record.attempt, KillReason::Withdrawn);
                 }
             }
             Some(record) if record.phase != StepPhase::Ended => {
                 self.end_step(&instance, StepState::Skipped, None, BTreeMap::new());
             }
-            _ => self.emit(RunEvent::StepEnded {
-                instance,
-                state: StepState::Skipped,
-                failure: None,
-                outputs: BTreeMap::new(),
-                at: self.now,
-            }),
+            _ => self.emit(RunEvent::bare_end(instance, StepState::Skipped, self.now)),
         }
         Ok(())
     }

@@ -31,10 +31,7 @@ impl Transition<'_> {
                 round.saturating_add(1),
             );
         }
-        self.emit(RunEvent::Entered {
-            instance: instance.clone(),
-            group: GroupProgress::Repeat { round, base },
-        });
+        self.begin(&instance, GroupProgress::Repeat { round, base });
         if is_done {
             return self.end(instance, Ok(()));
         }

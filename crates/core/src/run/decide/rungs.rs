@@ -6,7 +6,6 @@ use super::Transition;
 use super::search::iteration;
 use crate::ids::Instance;
 use crate::run::event::RunEvent;
-use crate::run::record::GroupProgress;
 use crate::search::{Course, Logged, Score, Search};
 
 impl Transition<'_> {
@@ -94,11 +93,8 @@ impl Transition<'_> {
     /// Returns the steps at which trials were compared, by rung.
     fn steps_of_rungs(&self, instance: &Instance) -> BTreeMap<usize, i64> {
         let (state, mut steps) = (self.state(), BTreeMap::new());
-        if let Some(around) = self.plan.parent(instance)
-            && let Some(GroupProgress::ForEach(progress)) =
-                state.group(&around).map(|it| it.kind.clone())
-        {
-            for index in 0..progress.total.unwrap_or(0) as usize {
+        if let Some(around) = self.plan.parent(instance) {
+            for index in 0..state.iterations(&around) as usize {
                 let record = state.step(&iteration(&around, instance.node, index));
                 let course = record
                     .as_ref()

@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use super::Transition;
 use crate::definition::Step;
+use crate::expression::typed;
 use crate::ids::{Instance, NodeId};
 use crate::run::event::RunEvent;
 use crate::run::failure::{Failure, FailureClass};
 use crate::run::key::RecordKey;
-use crate::run::record::{GroupProgress, LoopProgress, Record, StepState};
+use crate::run::record::{LoopProgress, Record, StepState};
 use crate::run::records::Records;
 use crate::run::scope::Scope;
 use crate::search::{Score, Search, Trial, TrialState};
@@ -57,12 +58,7 @@ impl Transition<'_> {
     }
 
     pub(super) fn all_trials(&self, around: &Instance, body: NodeId) -> Vec<Trial> {
-        match self.state().group(around).map(|it| it.kind.clone()) {
-            Some(GroupProgress::ForEach(progress)) => {
-                self.trials(around, body, progress.total.unwrap_or(0))
-            }
-            _ => Vec::new(),
-        }
+        self.trials(around, body, self.state().iterations(around))
     }
 
     /// Ends the iteration of a paused trial, after the end of its attempt. Returns false if the step is no such trial.
@@ -98,6 +94,7 @@ impl Transition<'_> {
         let Some(search @ Search { metric, .. }) = &step.search else {
             return Ok(());
         };
+        let outputs = typed::all_plain(outputs.clone());
         let returned = (outputs.get(metric)).or_else(|| outputs.get("result")?.get(metric));
         // Functions return NaN and infinity as objects.
         let number = |it: &Value| it.as_f64().or_else(|| it.get("$float").map(|_| f64::NAN));

@@ -98,7 +98,7 @@ impl Transition<'_> {
             };
         }
         let remedy = match step.auto {
-            _ if step.options.dynamic => {
+            _ if step.dynamic.is_some() => {
                 "the limit of the workflow function; pass large results on as futures, from `step.start(…)`, or set `resources` in @workflow"
             }
             Some(_) => "the limit of its max_mem",
@@ -110,7 +110,7 @@ impl Transition<'_> {
         Failure {
             class: FailureClass::Step,
             message: format!("{} (it had {mem}, {remedy})", failure.message),
-            retryable: failure.retryable && !step.options.dynamic,
+            retryable: failure.retryable && step.dynamic.is_none(),
             ..failure
         }
     }

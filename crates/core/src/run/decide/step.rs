@@ -172,13 +172,7 @@ impl Transition<'_> {
         };
         match record.phase {
             StepPhase::LookUp | StepPhase::BackOff => {
-                let event = RunEvent::StepEnded {
-                    instance: instance.clone(),
-                    state: StepState::Killed,
-                    failure: None,
-                    outputs: BTreeMap::new(),
-                    at: self.now,
-                };
+                let event = RunEvent::bare_end(instance.clone(), StepState::Killed, self.now);
                 self.emit(event);
                 self.clean_up_after(instance);
             }
@@ -189,22 +183,13 @@ impl Transition<'_> {
                 ) =>
             {
                 let attempt = record.attempt;
-                self.emit(RunEvent::KillRequested {
-                    instance: instance.clone(),
-                    attempt,
-                    reason,
-                    at: self.now,
-                });
+                self.request_kill(instance, attempt, reason);
                 // The agent may never return, and the run must not wait for it.
                 let latest = self.now.after(limits::UNWANTED_GRACE);
                 if record.state == StepState::Unreachable
                     && record.timer.is_none_or(|timer| timer > latest)
                 {
-                    self.emit(RunEvent::TimerMoved {
-                        instance: instance.clone(),
-                        attempt,
-                        timer: latest,
-                    });
+                    self.move_timer(instance, attempt, latest);
                 }
             }
             StepPhase::Attempt | StepPhase::Ended => {}

@@ -3,7 +3,7 @@
 use super::Transition;
 use crate::ids::{Attempt, Instance};
 use crate::run::event::RunEvent;
-use crate::run::record::{StepPhase, StepState};
+use crate::run::record::StepState;
 use crate::run::training::{SavedFolder, Training};
 use crate::search::{Logged, Score};
 
@@ -24,8 +24,7 @@ impl Transition<'_> {
         logged: Option<&[Logged]>,
     ) {
         let record = self.step_record(instance);
-        let is_current =
-            record.is_some_and(|it| it.attempt == attempt && it.phase == StepPhase::Attempt);
+        let is_current = record.is_some_and(|it| it.is_in_attempt(attempt));
         let Some(step) = self.plan.step(instance.node).filter(|_| is_current) else {
             return;
         };

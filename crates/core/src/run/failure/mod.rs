@@ -70,7 +70,7 @@ impl Failure {
     pub fn is_free(&self) -> bool {
         matches!(
             self.cause(),
-            FailureCause::Preempted(_) | FailureCause::NotStarted
+            FailureCause::Preempted(_) | FailureCause::NotStarted | FailureCause::DataMissing
         )
     }
 
@@ -96,6 +96,8 @@ pub enum FailureCause {
     NotStarted,
     /// This child run failed or was cancelled.
     ChildRun(RunId),
+    /// The data of a step `external` is not there yet. Its `wait` is the limit.
+    DataMissing,
     /// Only the class is known.
     Other,
 }

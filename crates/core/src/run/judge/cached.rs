@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{Present, Site, Subject, Verdict, Wish, Work, judge};
 use crate::definition::Step;
+use crate::expression::typed;
 use crate::run::name_key::NameKey;
 use crate::run::plan::Plan;
 use crate::run::reads::Reads;
 use crate::run::record::RunHeader;
 use crate::run::result::{differing, digest};
-use crate::run::reuse::content_of;
+use crate::run::scope::content_of;
 
 /// What a cached result depends on besides its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +24,9 @@ pub struct Provenance {
     pub reads: Reads,
     /// The digests of [`Reads::parameters`].
     pub parameters: BTreeMap<String, String>,
+    /// Whether the result has its [types](typed). Only a definition in format 2 sets this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_types: bool,
 }
 
 /// A step with `cache = True` in its run.
@@ -30,6 +35,7 @@ pub struct Cached {
     pub site: Site,
     is_function: bool,
     has_version: bool,
+    returns_types: bool,
     /// The files in its key.
     files: BTreeSet<String>,
     header: Arc<RunHeader>,
@@ -41,10 +47,12 @@ impl Cached {
     #[must_use]
     pub fn of(plan: &Plan, step: &Step, header: &Arc<RunHeader>) -> Option<Self> {
         let cache = step.cache.as_ref()?;
-        let names = header.params.keys();
+        let params = header.params.decoded();
+        let names = params.keys();
         Some(Self {
             site: Site::of(plan, step, &header.owner),
             is_function: step.is_function(),
+            returns_types: plan.returns_types(step),
             has_version: cache.version.is_some(),
             files: cache
                 .files
@@ -65,11 +73,13 @@ impl Cached {
             bundle: self.header.bundle.clone(),
             parameters: self.parameters(&reads, None),
             reads,
+            has_types: self.returns_types,
         }
     }
 
     fn parameters(&self, reads: &Reads, key: Option<&NameKey>) -> BTreeMap<String, String> {
-        let all = self.header.params.iter();
+        let params = self.header.params.decoded();
+        let all = params.iter();
         let read =
             all.filter(|(name, _)| reads.has_parameter(name, key) && !self.ignored.contains(*name));
         read.map(|(name, it)| (name.clone(), digest(&content_of(it))))
@@ -79,7 +89,12 @@ impl Cached {
     /// Without a `provenance`, the attempt has seen only the files and variables in its key, and as a function all modules.
     /// The files of `present` must then be compared with an empty bundle.
     #[must_use]
-    pub fn judge(&self, provenance: Option<&Provenance>, present: &Present) -> Verdict {
+    pub fn judge(
+        &self,
+        outputs: &BTreeMap<String, Value>,
+        provenance: Option<&Provenance>,
+        present: &Present,
+    ) -> Verdict {
         let has_modules = self.has_version || (self.is_function && provenance.is_none());
         let is_in_key =
             |path: &str| self.files.contains(path) || (has_modules && path.ends_with(".py"));
@@ -100,6 +115,12 @@ impl Cached {
         changes
             .inputs
             .extend(differing.iter().map(|name| format!("parameter {name}")));
+        if self.returns_types
+            && !provenance.is_some_and(|it| it.has_types)
+            && outputs.values().any(typed::may_lack_types)
+        {
+            changes.code.push(typed::CHANGE.to_owned());
+        }
         judge(Work::Result, &changes, Wish::None)
     }
 }

@@ -1,6 +1,6 @@
 //! The warnings of a run about work that it keeps in doubt. They are stored among its other warnings.
 
-use crate::definition::{Batching, PYTHON_ENVIRONMENT, Step};
+use crate::definition::{Batching, Program, Step};
 
 /// Why kept work may be wrong. Each text follows the words "is reused, but".
 pub type Doubts = Vec<String>;
@@ -23,7 +23,7 @@ fn parts(warning: &str) -> Option<(&str, &str)> {
 /// Returns the warning to add to those of a run. `None`: it has enough about this step.
 pub(crate) fn next(warnings: &[String], step: &Step, doubt: &str) -> Option<String> {
     // These are programs of Meson, and read only their inputs.
-    let is_own = step.name.starts_with(PYTHON_ENVIRONMENT)
+    let is_own = step.program() == Program::Install
         || Batching::of(step).is_some()
         || step.only_passes_values();
     let known = Vec::from_iter(warnings.iter().filter_map(|it| parts(it)));

@@ -45,6 +45,8 @@ pub type Files = Option<Arc<BTreeMap<String, Change>>>;
 /// Facts about now. A fact that is missing counts as a change.
 #[derive(Debug, Clone, Default)]
 pub struct Present {
+    /// The steps whose aliases have moved since they read them, with the reasons.
+    pub moved: BTreeMap<String, String>,
     pub files: Files,
     /// Whether steps get the variables of the user's shell.
     pub has_shell: bool,

@@ -11,6 +11,7 @@ use super::key::{Key, code_of, has_only_functions, iteration};
 use super::roles::{has_effects, takes_over};
 use crate::definition::{KEPT_FILES, Step, StepKind};
 use crate::expression::ArtifactRef;
+use crate::expression::typed;
 use crate::ids::{Instance, NodeId, TaskId};
 use crate::run::input::Taken;
 use crate::run::judge::{
@@ -298,6 +299,16 @@ impl Earlier {
         };
         let with_variables = !is_observed || work == Work::Checkpoint;
         let mut changes = key(old, &self.header)?.changes(&key(new, header)?, with_variables);
+        let had_types = old
+            .plan
+            .step(old.at.node)
+            .is_some_and(|it| old.plan.returns_types(it));
+        if new.plan.returns_types(step)
+            && !had_types
+            && self.outputs(old.at).values().any(typed::may_lack_types)
+        {
+            changes.code.push(typed::CHANGE.to_owned());
+        }
         let is_analyzed = |path: &str| match (code, &step.kind) {
             (_, StepKind::Workflow { definition, .. }) => {
                 has_code && path.ends_with(".py") && has_only_functions(definition)

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::definition::{
-    Command, Definition, IN_IMAGE, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind, USED_AGAIN,
+    Command, Definition, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind, WORKDIR,
 };
-use crate::expression::EvalError;
+use crate::expression::{EvalError, Piece, ResolvedText};
 use crate::run::batches;
 use crate::run::effect::LaunchKind;
 use crate::run::judge::Changes;
@@ -13,7 +13,7 @@ use crate::run::launch::Resolver;
 use crate::run::origin::StepCode;
 use crate::run::record::RunHeader;
 use crate::run::result::{differing, digest};
-use crate::run::reuse::content_of;
+use crate::run::scope::content_of;
 use crate::run::scope::{Scope, outputs_of};
 
 /// Digests by their names for users.
@@ -44,7 +44,7 @@ pub(super) fn code_of<'h>(
     header: &'h RunHeader,
 ) -> Option<&'h StepCode> {
     match &step.kind {
-        StepKind::Command(Command::Function(call)) => header.code.get(&call.first()?.0),
+        StepKind::Command(Command::Function(it)) => header.code.get(&it.target.0),
         _ => header.code.get(&format!("{}/{}", workflow.name, step.name)),
     }
 }
@@ -52,7 +52,9 @@ pub(super) fn code_of<'h>(
 /// Identifies an iteration by its values, because its position changes with the list.
 pub(super) fn iteration(scope: &Scope<'_>) -> Result<String, EvalError> {
     let labels = scope.labels()?.into_iter();
-    let labels: BTreeMap<_, _> = labels.map(|(name, it)| (name, content_of(&it))).collect();
+    let labels: BTreeMap<_, _> = labels
+        .map(|(name, it)| (name, scope.content(&it)))
+        .collect();
     Ok(digest(&(labels, scope.rounds())))
 }
 
@@ -63,12 +65,13 @@ fn workflow_digest(workflow: &Definition, header: &RunHeader, has_code: bool) ->
             let mut key = Key::default();
             key.add_code(workflow, step, header, has_code);
             let kind = Some(&step.kind).filter(|it| !matches!(it, StepKind::Workflow { .. }));
-            let settings = (&step.secrets, step.gang.tasks, &step.search);
+            let settings = (&step.secrets, step.gang.tasks, &step.search, &step.workdir);
             let mut templates = step.templates();
-            templates.retain(|it| it.0.strip_prefix("env.") != Some(USED_AGAIN));
+            templates.retain(|it| it.0 != "used_again");
             digest(&(
                 &step.name,
                 kind,
+                step.dynamic.as_ref().map(|it| &it.catalog),
                 templates,
                 settings,
                 key.code,
@@ -105,9 +108,8 @@ impl Key {
         let mut key = Self::default();
         let code = key.add_code(resolver.plan.definition(), step, header, has_code);
         let named = code.and_then(|it| it.parameters.as_ref());
-        for (name, value) in
-            batches::params(resolver.plan, resolver.scope.place().1.node, header).iter()
-        {
+        let params = batches::params(resolver.plan, resolver.scope.place().1.node, header);
+        for (name, value) in params.decoded().iter() {
             let is_read = named.is_none_or(|it| it.contains(name)) || was_read(name);
             if step.kind.has_task() && is_read {
                 key.inputs
@@ -115,17 +117,19 @@ impl Key {
             }
         }
         for (name, value) in resolver.inputs(step)? {
-            let content = digest(&content_of(&value));
+            let content = digest(&resolver.scope.content(&value));
             match name.as_str() {
                 PYTHON_ENVIRONMENT => key.code.insert("packages".to_owned(), content),
                 _ => key.inputs.insert(format!("input {name}"), content),
             };
         }
         for (name, text) in resolver.texts(&step.env)? {
-            // An image counts as code.
-            if name != IN_IMAGE && name != USED_AGAIN {
-                key.inputs.insert(format!("variable {name}"), digest(&text));
-            }
+            key.inputs.insert(format!("variable {name}"), digest(&text));
+        }
+        if let Some(workdir) = &step.workdir {
+            let text = ResolvedText(vec![Piece::Text(workdir.text())]);
+            key.inputs
+                .insert(format!("variable {WORKDIR}"), digest(&text));
         }
         for (name, secret) in &step.secrets {
             key.code.insert(format!("secret {name}"), digest(secret));

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::definition::{Program, v1};
 use crate::owner::Owner;
 use crate::run::record::{Pause, StepRecord, StepState};
 use crate::sizing::{Histogram, Samples, Usage};
@@ -19,6 +20,9 @@ pub struct RunView {
     /// crashes repeatedly.
     pub state: String,
     pub params: BTreeMap<String, Value>,
+    /// Those of `params` that have types of Python which JSON lacks, with these types. The Python package reads them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub typed_params: BTreeMap<String, Value>,
     /// The flags of its command, if it has one script and no parameters. Filters find them in `params`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub flags: BTreeMap<String, Value>,
@@ -54,6 +58,9 @@ pub struct RunView {
     /// RFC 3339. The time of the schedule for which the run was started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at: Option<String>,
+    /// RFC 3339, in the zone of the schedule. The value of `run.scheduled_at` in expressions.
+    #[serde(default)]
+    pub time: String,
     /// Set while the run starts no steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<PauseView>,
@@ -95,11 +102,14 @@ impl fmt::Display for PauseView {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(remote = "Self")]
 pub struct StepView {
     pub name: String,
     pub title: String,
-    /// The step function of the workflow language, such as `python`.
+    /// Its label, such as `python`. An author can choose any.
     pub kind: String,
+    #[serde(default)]
+    pub program: Program,
     /// A name of [`StepState`]. For a step in a `for_each`, it summarizes all
     /// iterations.
     pub state: String,
@@ -109,6 +119,9 @@ pub struct StepView {
     pub retries_used: RetriesUsed,
     /// Empty for a step in a `for_each`. Its iterations have their own outputs.
     pub outputs: BTreeMap<String, Value>,
+    /// Those of `outputs` that have types of Python which JSON lacks, with these types. The Python package reads them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub typed_outputs: BTreeMap<String, Value>,
     /// The message of the last failure.
     pub error: Option<String>,
     /// Only for a step in a `for_each`.
@@ -156,6 +169,22 @@ pub struct StepView {
     /// How the iterations of the step could be faster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
+}
+
+impl Serialize for StepView {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for StepView {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut view = Self::deserialize(deserializer)?;
+        if view.program == Program::Unstated {
+            view.program = v1::program_of(&view.kind);
+        }
+        Ok(view)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -319,11 +348,17 @@ pub struct IterationView {
     pub iteration: String,
     /// The values of the loop variables.
     pub items: BTreeMap<String, Value>,
+    /// Those of `items` that have types of Python which JSON lacks, with these types. The Python package reads them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub typed_items: BTreeMap<String, Value>,
     /// A name of [`StepState`].
     pub state: String,
     /// Number of attempts.
     pub attempts: u32,
     pub outputs: BTreeMap<String, Value>,
+    /// Those of `outputs` that have types of Python which JSON lacks, with these types. The Python package reads them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub typed_outputs: BTreeMap<String, Value>,
     /// The message of the last failure.
     pub error: Option<String>,
     /// RFC 3339.

@@ -108,8 +108,12 @@ pub(super) fn state_of(
         StepState::Memoized,
         StepState::Skipped,
     ];
+    let has_succeeded = |around: &Instance| {
+        let group = state.group(around);
+        group.is_some_and(|it| it.state == GroupState::Succeeded)
+    };
     if let Some(failed) = failures.into_iter().find(|state| summary.count(*state) > 0)
-        && (iterations.succeeded == 0 || !loop_succeeded(state, node, path))
+        && (iterations.succeeded == 0 || !around.as_ref().is_some_and(has_succeeded))
     {
         return failed;
     }
@@ -123,18 +127,4 @@ pub(super) fn state_of(
             not_entered::state_inside(state, &around)
         }),
     }
-}
-
-fn loop_succeeded(state: &State<'_>, node: NodeId, path: &IterPath) -> bool {
-    state
-        .plan
-        .loops(node)
-        .get(path.0.len())
-        .and_then(|around| {
-            state.group(&Instance {
-                node: *around,
-                path: path.clone(),
-            })
-        })
-        .is_some_and(|group| group.state == GroupState::Succeeded)
 }

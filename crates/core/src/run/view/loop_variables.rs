@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use crate::definition::{Items, NodeKind};
+use crate::expression::typed;
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::run::key::RecordKey;
 use crate::run::record::{ItemsList, Record};
@@ -97,7 +98,12 @@ impl<'a> Variable<'a> {
     fn read(&mut self, state: &State<'a>, of: &Instance, list: &ItemsList) {
         self.version += 1;
         self.list = match self.items {
-            Items::Literal(values) if list.chunk == 0 => Cow::Borrowed(values),
+            Items::Literal(values) if list.chunk == 0 => {
+                match values.iter().any(typed::has_types) {
+                    true => values.iter().cloned().map(typed::into_plain).collect(),
+                    false => Cow::Borrowed(values),
+                }
+            }
             _ => {
                 let chunks = (list.chunk..).take(list.starts.len());
                 let read = |chunk| match state
@@ -108,7 +114,13 @@ impl<'a> Variable<'a> {
                     Record::Items(values) => Some(values),
                     _ => None,
                 };
-                Cow::Owned(chunks.filter_map(read).flatten().collect())
+                Cow::Owned(
+                    chunks
+                        .filter_map(read)
+                        .flatten()
+                        .map(typed::into_plain)
+                        .collect(),
+                )
             }
         };
     }

@@ -48,20 +48,25 @@ use super::record::{AttemptPlacement, GroupProgress, GroupRecord, Record, RunSta
 use super::records::Records;
 use super::scope::Scope;
 use super::state::{State, header, journal, samples, status, summary};
+use crate::expression::typed;
 use crate::ids::{Instance, IterPath, NodeId};
 
 /// Maximum number of iterations in one page.
 pub const MAX_PAGE: usize = 1_000;
+/// A page also ends when its values need this much [memory](crate::json::memory).
+const PAGE_MEMORY: usize = 8 << 20;
 
 /// Returns the view of a run. `None`: the records contain no run.
 pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
     let (header, status) = (header(records)?, status(records)?);
     let state = State::new(plan, records);
+    let mut params = header.params.to_map();
     Some(RunView {
         id: header.id.to_string(),
         workflow: header.workflow.clone(),
         state: header.state_name(&status).to_owned(),
-        params: header.params.to_map(),
+        typed_params: typed::take_typed(&mut params),
+        params,
         flags: header.flags(),
         owner: header.owner.clone(),
         created_at: header.created_at.to_rfc3339(),
@@ -69,17 +74,14 @@ pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
         finished_at: status.finished_at.map(|at| at.to_rfc3339()),
         error: status.error.clone(),
         failed_because_of: (status.state == RunState::Failed).then(|| failures::of_run(&state)),
-        warnings: [
-            crate::params::warnings(plan.definition(), &header.params),
-            crate::run::judge::doubts::joined(&journal(records).warnings),
-        ]
-        .concat(),
+        warnings: crate::run::judge::doubts::joined(&journal(records).warnings),
         cancelling: status.cancelling.is_some() && status.finished_at.is_none(),
         retries: status.generation,
         version: header.version,
         bundle: header.bundle.clone(),
         tags: header.tags.clone(),
         scheduled_at: header.scheduled_at.map(|at| at.to_rfc3339()),
+        time: header.time().to_string(),
         paused: status.paused.as_ref().map(PauseView::from),
         steps: in_order(plan)
             .into_iter()
@@ -111,14 +113,18 @@ pub fn iterations(
     });
     let scan = Scan::below(Family::Instance, node, IterPath::default());
     let page = records.scan(&scan, after.as_ref(), limit);
-    let full = page.len() == limit;
-    let items: Vec<IterationView> = page
-        .into_iter()
-        .filter_map(|(key, record)| match record {
-            Record::Step(record) => Some(view_iteration(plan, records, key.instance()?, &record)),
-            _ => None,
-        })
-        .collect();
+    let (mut items, mut memory, mut full) = (Vec::new(), 0, page.len() == limit);
+    for (key, record) in page {
+        if memory >= PAGE_MEMORY {
+            full = true;
+            break;
+        }
+        if let (Some(instance), Record::Step(record)) = (key.instance(), record) {
+            let view = view_iteration(plan, records, instance, &record);
+            memory += memory_of(&view);
+            items.push(view);
+        }
+    }
     IterationPage {
         next: items
             .last()
@@ -129,10 +135,21 @@ pub fn iterations(
     }
 }
 
+fn memory_of(view: &IterationView) -> usize {
+    let all = [
+        &view.items,
+        &view.typed_items,
+        &view.outputs,
+        &view.typed_outputs,
+    ];
+    let values = all.into_iter().flat_map(BTreeMap::values);
+    values.map(crate::json::memory).sum()
+}
+
 /// Returns the loop variables of a step instance with their values. Empty if they cannot be read.
 pub fn items(plan: &Plan, records: &dyn Records, instance: &Instance) -> BTreeMap<String, Value> {
     let items = Scope::new(plan, records, instance).labels();
-    items.unwrap_or_default().into_iter().collect()
+    typed::all_plain(items.unwrap_or_default())
 }
 
 /// Returns whether a surrounding loop has too few iterations for this path.
@@ -179,11 +196,13 @@ fn view_step(state: &State<'_>, node: NodeId) -> Option<StepView> {
         } else {
             step.title.clone()
         },
-        kind: step.function_name().to_owned(),
+        kind: step.label().to_owned(),
+        program: step.program(),
         state: String::new(),
         attempts: 0,
         retries_used: RetriesUsed::default(),
         outputs: BTreeMap::new(),
+        typed_outputs: BTreeMap::new(),
         error: None,
         iterations: None,
         started_at: None,
@@ -231,6 +250,7 @@ fn view_step(state: &State<'_>, node: NodeId) -> Option<StepView> {
             view.usage = record.usage.as_deref().map(UsageView::one);
             view.asked = AskedView::of(&record);
             view.outputs = outputs_or_left(state.records, &instance, &record);
+            view.typed_outputs = typed::take_typed(&mut view.outputs);
             view.error = record
                 .failure
                 .as_ref()
@@ -262,11 +282,15 @@ fn outputs_or_left(
         .filter(|_| record.skipped_by.is_none() && !record.state.is_success())
     {
         Some(files) => [(files.name.clone(), files.to_value())].into(),
-        None => outputs(records, instance),
+        None => typed_outputs(records, instance),
     }
 }
 
 fn outputs(records: &dyn Records, instance: &Instance) -> BTreeMap<String, Value> {
+    typed::all_plain(typed_outputs(records, instance))
+}
+
+fn typed_outputs(records: &dyn Records, instance: &Instance) -> BTreeMap<String, Value> {
     match records
         .get(&RecordKey::Outputs(instance.clone()))
         .as_deref()
@@ -282,12 +306,17 @@ fn view_iteration(
     instance: &Instance,
     record: &StepRecord,
 ) -> IterationView {
+    let items = Scope::new(plan, records, instance).labels();
+    let mut items = BTreeMap::from_iter(items.unwrap_or_default());
+    let mut outputs = outputs_or_left(records, instance, record);
     IterationView {
         iteration: instance.path.to_string(),
-        items: items(plan, records, instance),
+        typed_items: typed::take_typed(&mut items),
+        items,
         state: record.state.name().to_owned(),
         attempts: record.attempt.0,
-        outputs: outputs_or_left(records, instance, record),
+        typed_outputs: typed::take_typed(&mut outputs),
+        outputs,
         error: record
             .failure
             .as_ref()

@@ -69,10 +69,10 @@ pub fn find_iterations(
     let (mut page, mut count, mut read) = (IterationPage::default(), 0, 0);
     // The last iteration that was read while the page had room.
     let mut last = None;
-    let mut failed = None;
+    let (mut failed, mut memory) = (None, 0);
     let after = search.after.as_ref();
     let stopped = visit(&state, node, &search.within, after, |instance, record| {
-        let has_room = page.items.len() < limit;
+        let has_room = page.items.len() < limit && memory < super::PAGE_MEMORY;
         let is_over = read == MAX_READ || condition.as_ref().is_some_and(Condition::is_spent);
         if is_over || !(has_room || search.count) {
             return ControlFlow::Break(());
@@ -95,6 +95,7 @@ pub fn find_iterations(
         count += 1;
         if has_room {
             let view = view_iteration(plan, records, instance, record);
+            memory += super::memory_of(&view);
             page.items.push(view);
         }
         ControlFlow::Continue(())

@@ -8,7 +8,7 @@ use crate::definition::NodeKind;
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::run::key::{Family, RecordKey, Scan};
 use crate::run::plan::Plan;
-use crate::run::record::{GroupProgress, Record, StepRecord};
+use crate::run::record::{Record, StepRecord};
 use crate::run::records::Records;
 use crate::run::state::State;
 
@@ -48,11 +48,7 @@ pub fn states(
         let step = state.step(&around);
         return Some(vec![step.map_or(NOT_STARTED, |step| step.state as u8)]);
     }
-    let total = match state.group(&around).as_deref().map(|group| &group.kind) {
-        Some(GroupProgress::ForEach(progress)) => progress.total.unwrap_or(0),
-        _ => 0,
-    };
-    let mut states = vec![NOT_STARTED; total as usize];
+    let mut states = vec![NOT_STARTED; state.iterations(&around) as usize];
     // In a `repeat` inside of the loop, the newest round comes last.
     visit(&state, node, &around.path, None, |instance, record| {
         if let Some(byte) = states.get_mut(instance.path.0[level] as usize) {

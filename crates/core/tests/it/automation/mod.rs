@@ -1,5 +1,6 @@
 //! Tests of the automation of a shard, with plain values.
 
+mod days;
 mod notifications;
 mod schedules;
 mod shard;

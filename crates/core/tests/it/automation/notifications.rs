@@ -56,13 +56,13 @@ fn sent(shard: &mut Shard) -> Vec<String> {
 
 #[test]
 fn run_is_late_only_if_it_has_not_ended_at_its_deadline() {
-    let mut running = watching(&NotifyOn::ALL);
+    let mut running = watching(&NotifyOn::USUAL);
     running.wait(Duration(999));
     assert_eq!(running.notified, []);
     running.wait(Duration(1));
     assert_eq!(running.notified.len(), 1);
     for (ended_at, expected) in [(999, &["failed-0"][..]), (1_001, &["failed-0", "late-0"])] {
-        let mut shard = watching(&NotifyOn::ALL);
+        let mut shard = watching(&NotifyOn::USUAL);
         end(&mut shard, RunState::Failed, 0, ended_at);
         assert_eq!(sent(&mut shard), expected);
         assert_eq!(shard.stored.entries, [].into());
@@ -74,7 +74,7 @@ fn events_without_a_target_are_left_out() {
     let mut shard = watching(&[NotifyOn::Late]);
     end(&mut shard, RunState::Failed, 0, 5_000);
     assert_eq!(sent(&mut shard), ["late-0"]);
-    let mut shard = watching(&NotifyOn::ALL);
+    let mut shard = watching(&NotifyOn::USUAL);
     end(&mut shard, RunState::Cancelled, 0, 500);
     assert_eq!(sent(&mut shard), [""; 0]);
 }

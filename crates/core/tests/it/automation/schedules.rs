@@ -19,7 +19,7 @@ fn schedule(times: Times, overlap: Overlap) -> Schedule {
     }
 }
 
-fn every(seconds: u64, overlap: Overlap) -> Automation {
+pub(super) fn every(seconds: u64, overlap: Overlap) -> Automation {
     Automation {
         schedule: Some(schedule(
             Times::Every(Duration::from_secs(seconds)),
@@ -102,6 +102,7 @@ fn backfill_that_waits_does_not_stop_the_schedule() {
             from,
             to,
             max_parallel: 2,
+            order: None,
         },
     );
     shard.wait(Duration::from_secs(25));
@@ -162,7 +163,7 @@ proptest! {
         let mut shard = Shard::new();
         shard.deploy("w", "", every(5, Overlap::Queue));
         let from = START.before(Duration::from_secs(45));
-        shard.change("w", WorkflowChange::Backfill { from, to: START, max_parallel: 2 });
+        shard.change("w", WorkflowChange::Backfill { from, to: START, max_parallel: 2, order: None });
         for action in actions {
             match action {
                 0 | 1 => shard.restart(action == 0),

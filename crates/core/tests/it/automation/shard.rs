@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use meson_core::automation::days::Turn;
 use meson_core::automation::news::{News, NewsEvent, NewsPage};
 use meson_core::automation::notifications::PreviousEnd;
-use meson_core::automation::outbox::{Occasion, Starts};
+use meson_core::automation::outbox::{Occasion, Starts, workflow_of};
 use meson_core::automation::signals::Signal;
 use meson_core::automation::triggers::{EventFacts, Positions};
 use meson_core::automation::workflows::{Deployment, Request, WorkflowChange, WorkflowEntry};
@@ -22,6 +23,13 @@ use crate::flow::step;
 
 /// 2026-12-23T00:00:00Z.
 pub(super) const START: Timestamp = Timestamp(1_797_984_000_000);
+
+pub(super) fn id_of(Turn(time, number): Turn) -> String {
+    match number {
+        0 => time.to_rfc3339(),
+        _ => format!("{}r{number}", time.to_rfc3339()),
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Stored {
@@ -157,9 +165,12 @@ impl Shard {
             return true;
         }
         let newest = self.news.len() as u64;
-        let is_ready = |(_, question): &(_, Question)| match question {
+        let is_ready = |(subject, question): &(Subject, Question)| match question {
             Question::News(_, after) => *after != newest,
             Question::Start(starts, _) if (self.waits)(starts) => false,
+            Question::EndedRuns(turns) => {
+                !self.is_region_lost && !self.ended(subject, turns).is_empty()
+            }
             Question::Start(..) | Question::ActiveRuns(_) => !self.is_region_lost,
             _ => true,
         };
@@ -208,6 +219,7 @@ impl Shard {
                         .collect(),
                 )
             }
+            Question::EndedRuns(turns) => Answer::EndedRuns(self.ended(subject, &turns)),
             Question::News(shard, after) => {
                 let items = (1..).zip(self.news.clone()).skip(after as usize).collect();
                 Answer::News(
@@ -243,6 +255,7 @@ impl Shard {
                         Occasion::Schedule { time, .. } | Occasion::Backfill { time } => {
                             time.to_rfc3339()
                         }
+                        Occasion::Repeat(turn, _) => id_of(turn),
                         Occasion::Event { key, .. } => key,
                     };
                     self.started
@@ -252,6 +265,15 @@ impl Shard {
                 Answer::Started(receipt, None)
             }
         }
+    }
+
+    fn ended(&self, subject: &Subject, turns: &[Turn]) -> BTreeSet<Turn> {
+        let is_active = |it: &Turn| {
+            self.started
+                .get(&(workflow_of(&subject.name).to_owned(), id_of(*it)))
+                == Some(&true)
+        };
+        turns.iter().copied().filter(|it| !is_active(it)).collect()
     }
 
     fn positions(&self) -> Positions {
@@ -277,6 +299,7 @@ impl Shard {
             owner: owner.into(),
             author: String::new(),
             note: String::new(),
+            code: Default::default(),
         };
         Input::Workflow(
             name.to_owned(),

@@ -36,6 +36,7 @@ fn model() -> NewsEvent {
 
 fn trained() -> NewsEvent {
     NewsEvent::RunEnded {
+        time: None,
         run: "train-1".parse().unwrap(),
         workflow: "train".to_owned(),
         state: "succeeded".to_owned(),
