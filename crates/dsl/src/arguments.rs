@@ -11,7 +11,7 @@ use starlark::values::float::UnpackFloat;
 use starlark::values::list_or_tuple::UnpackListOrTuple;
 use starlark::values::{UnpackValue as _, Value, ValueLike as _};
 
-use crate::fault::{Fault, Focus, unknown_keyword};
+use crate::fault::{Fault, Focus, missing_keyword, unknown_keyword};
 use crate::names::check_name;
 use crate::signatures::signature;
 use crate::values::{ItemValue, ParamValue, ReferenceValue, describe};
@@ -25,14 +25,14 @@ pub(crate) struct Arguments<'v> {
 }
 
 impl<'v> Arguments<'v> {
-    /// Positional arguments get the first names of `known`, at most `max_positional` of them.
+    /// Positional arguments get the first names of the [`signature`], at most `max_positional` of them.
     pub(crate) fn new(
         function: &'static str,
-        known: &'static [&'static str],
         positional: &[Value<'v>],
         mut given: SmallMap<String, Value<'v>>,
         max_positional: usize,
     ) -> Result<Self, Fault> {
+        let known = signature(function).unwrap_or_default();
         if positional.len() > max_positional {
             let by_name = &known[max_positional.min(known.len())..];
             return Err(Fault::new(
@@ -99,13 +99,8 @@ impl<'v> Arguments<'v> {
     }
 
     pub(crate) fn required(&self, name: &str) -> Result<Value<'v>, Fault> {
-        self.take(name).ok_or_else(|| {
-            Fault::new(
-                "arguments",
-                format!("{}() needs the argument `{name}`", self.function),
-            )
-            .help(format!("add {name} = …"))
-        })
+        self.take(name)
+            .ok_or_else(|| missing_keyword(&self.function, name))
     }
 
     fn wrong_type(&self, name: &str, value: Value<'_>, wanted: &str) -> Fault {
@@ -136,63 +131,59 @@ impl<'v> Arguments<'v> {
         Ok(text.into())
     }
 
+    /// Converts an argument. If `convert` fails, the error says that it must be `wanted`.
+    fn read<T>(
+        &self,
+        name: &str,
+        wanted: &str,
+        convert: impl Fn(Value<'v>) -> Option<T>,
+    ) -> Result<Option<T>, Fault> {
+        let read = |value| convert(value).ok_or_else(|| self.wrong_type(name, value, wanted));
+        self.take(name).map(read).transpose()
+    }
+
+    /// Returns the items of an argument that must be a list.
+    fn items(&self, name: &str, wanted: &str) -> Result<Option<Vec<Value<'v>>>, Fault> {
+        self.read(name, wanted, list)
+            .map_err(|fault| fault.help(format!("write {name} = [\"…\"]")))
+    }
+
     pub(crate) fn string(&self, name: &str) -> Result<Option<String>, Fault> {
-        let Some(value) = self.take(name) else {
-            return Ok(None);
-        };
-        match value.unpack_str() {
-            Some(text) => Ok(Some(text.to_owned())),
-            None => Err(self.wrong_type(name, value, "a string")),
-        }
+        self.read(name, "a string", string)
+    }
+
+    pub(crate) fn required_string(&self, name: &str) -> Result<String, Fault> {
+        self.required(name)?;
+        Ok(self.string(name)?.unwrap_or_default())
     }
 
     /// Returns `false` if the argument is not given.
     pub(crate) fn boolean(&self, name: &str) -> Result<bool, Fault> {
-        let Some(value) = self.take(name) else {
-            return Ok(false);
-        };
-        value
-            .unpack_bool()
-            .ok_or_else(|| self.wrong_type(name, value, "True or False"))
+        let given = self.read(name, "True or False", Value::unpack_bool)?;
+        Ok(given.unwrap_or(false))
     }
 
     /// A string that may contain `${{ … }}`.
     pub(crate) fn template(&self, name: &str) -> Result<Option<Template>, Fault> {
-        let Some(value) = self.take(name) else {
-            return Ok(None);
-        };
-        template(value).map(Some).ok_or_else(|| {
-            self.wrong_type(name, value, "a string, a number or an output of a step")
-        })
+        self.read(name, "a string, a number or an output of a step", template)
+    }
+
+    pub(crate) fn required_template(&self, name: &str) -> Result<Template, Fault> {
+        self.required(name)?;
+        Ok(self.template(name)?.unwrap_or_default())
     }
 
     pub(crate) fn templates(&self, name: &str) -> Result<Option<Vec<Template>>, Fault> {
-        let Some(value) = self.take(name) else {
-            return Ok(None);
-        };
-        let items = list(value).ok_or_else(|| {
-            self.wrong_type(name, value, "a list")
-                .help(format!("write {name} = [\"…\"]"))
-        })?;
-        let one = |item: &Value<'v>| {
-            template(*item).ok_or_else(|| {
-                self.wrong_type(
-                    name,
-                    *item,
-                    "a list of strings, numbers and outputs of steps",
-                )
-            })
-        };
-        items.iter().map(one).collect::<Result<_, _>>().map(Some)
+        let wanted = "a list of strings, numbers and outputs of steps";
+        let one =
+            |item: Value<'v>| template(item).ok_or_else(|| self.wrong_type(name, item, wanted));
+        let all = |items: Vec<Value<'v>>| items.into_iter().map(one).collect::<Result<Vec<_>, _>>();
+        self.items(name, "a list")?.map(all).transpose()
     }
 
     pub(crate) fn template_map(&self, name: &str) -> Result<BTreeMap<String, Template>, Fault> {
-        let Some(value) = self.take(name) else {
-            return Ok(BTreeMap::new());
-        };
-        let dict = self.dict(name, value)?;
         let mut map = BTreeMap::new();
-        for (key, value) in dict {
+        for (key, value) in self.dict(name)? {
             let text = self.template_in(name, &key, value)?;
             map.insert(key, text);
         }
@@ -212,11 +203,11 @@ impl<'v> Arguments<'v> {
         })
     }
 
-    pub(crate) fn dict(
-        &self,
-        name: &str,
-        value: Value<'v>,
-    ) -> Result<Vec<(String, Value<'v>)>, Fault> {
+    /// Returns no entries if the argument is not given.
+    pub(crate) fn dict(&self, name: &str) -> Result<Vec<(String, Value<'v>)>, Fault> {
+        let Some(value) = self.take(name) else {
+            return Ok(Vec::new());
+        };
         let dict = DictRef::from_value(value).ok_or_else(|| {
             self.wrong_type(name, value, "a dict")
                 .help(if name == "resources" {
@@ -236,15 +227,8 @@ impl<'v> Arguments<'v> {
     }
 
     pub(crate) fn names(&self, name: &str) -> Result<Vec<String>, Fault> {
-        let Some(value) = self.take(name) else {
-            return Ok(Vec::new());
-        };
-        let items = list(value).ok_or_else(|| {
-            self.wrong_type(name, value, "a list of names")
-                .help(format!("write {name} = [\"…\"]"))
-        })?;
         let mut names: Vec<String> = Vec::new();
-        for item in items {
+        for item in self.items(name, "a list of names")?.unwrap_or_default() {
             let text = item
                 .unpack_str()
                 .ok_or_else(|| self.wrong_type(name, item, "a list of names"))?;
@@ -280,38 +264,22 @@ impl<'v> Arguments<'v> {
                 .help(format!("add a name, or remove `{name}`"))
                 .arg(name));
         }
-        let text = |item: &Value<'v>| item.unpack_str().map(str::to_owned);
-        let one = |item| text(item).ok_or_else(|| wrong(*item));
-        items.iter().map(one).collect()
+        let one = |item: Value<'v>| string(item).ok_or_else(|| wrong(item));
+        items.into_iter().map(one).collect()
     }
 
     pub(crate) fn strings(&self, name: &str) -> Result<Vec<String>, Fault> {
-        let Some(value) = self.take(name) else {
-            return Ok(Vec::new());
-        };
-        let items = list(value).ok_or_else(|| {
-            self.wrong_type(name, value, "a list of strings")
-                .help(format!("write {name} = [\"…\"]"))
-        })?;
-        items
-            .into_iter()
-            .map(|item| {
-                item.unpack_str()
-                    .map(str::to_owned)
-                    .ok_or_else(|| self.wrong_type(name, item, "a list of strings"))
-            })
-            .collect()
+        let wanted = "a list of strings";
+        let one = |item: Value<'v>| string(item).ok_or_else(|| self.wrong_type(name, item, wanted));
+        let items = self.items(name, wanted)?.unwrap_or_default();
+        items.into_iter().map(one).collect()
     }
 
     pub(crate) fn integer(&self, name: &str, min: u32) -> Result<Option<u32>, Fault> {
         let Some(value) = self.take(name) else {
             return Ok(None);
         };
-        let number = i64::unpack_value(value)
-            .ok()
-            .flatten()
-            .filter(|_| value.get_type() == "int");
-        match number.map(u32::try_from) {
+        match int(value).map(u32::try_from) {
             Some(Ok(count)) if count >= min => Ok(Some(count)),
             Some(_) => Err(Fault::new(
                 "value",
@@ -320,20 +288,12 @@ impl<'v> Arguments<'v> {
             .help(format!("write an integer, {min} or more"))
             .arg(name)),
             None => {
-                let fault = self.wrong_type(name, value, "an integer");
-                Err(
-                    match value
-                        .unpack_str()
-                        .and_then(|text| text.trim().parse::<u32>().ok())
-                    {
-                        Some(number) => {
-                            fault.help(format!("write {name} = {number}, without quotes"))
-                        }
-                        None => {
-                            fault.help(format!("write an integer, like {name} = {}", min.max(3)))
-                        }
-                    },
-                )
+                let quoted = value.unpack_str().map(|text| text.trim().parse::<u32>());
+                let help = match quoted {
+                    Some(Ok(number)) => format!("write {name} = {number}, without quotes"),
+                    _ => format!("write an integer, like {name} = {}", min.max(3)),
+                };
+                Err(self.wrong_type(name, value, "an integer").help(help))
             }
         }
     }
@@ -355,6 +315,20 @@ impl<'v> Arguments<'v> {
             .map(Some)
             .map_err(|error: T::Err| Fault::new("value", format!("`{name}`: {error}")).arg(name))
     }
+}
+
+/// Returns the error for the argument `name`, whose value is not what is `wanted`.
+pub(crate) fn must_be(code: &'static str, name: &str, wanted: &str, value: Value<'_>) -> Fault {
+    let message = format!("`{name}` must be {wanted}, not {}", describe(value));
+    Fault::new(code, message).arg(name)
+}
+
+fn string(value: Value<'_>) -> Option<String> {
+    value.unpack_str().map(str::to_owned)
+}
+
+pub(crate) fn int(value: Value<'_>) -> Option<i64> {
+    i64::unpack_value(value).ok().flatten()
 }
 
 pub(crate) fn list<'v>(value: Value<'v>) -> Option<Vec<Value<'v>>> {
@@ -383,7 +357,7 @@ pub(crate) fn template(value: Value<'_>) -> Option<Template> {
 /// Converts an output, a parameter or a loop variable to a CEL expression.
 pub(crate) fn reference(value: Value<'_>) -> Option<String> {
     if let Some(output) = value.downcast_ref::<ReferenceValue>() {
-        return Some(output.0.expression());
+        return Some(output.0.clone());
     }
     if let Some(param) = value.downcast_ref::<ParamValue>() {
         return Some(param.0.expression());
@@ -431,7 +405,7 @@ fn json_below(value: Value<'_>, depth: u32) -> Option<Json> {
     match value.get_type() {
         "NoneType" => Some(Json::Null),
         "bool" => value.unpack_bool().map(Json::Bool),
-        "int" => i64::unpack_value(value).ok().flatten().map(Json::from),
+        "int" => int(value).map(Json::from),
         "float" => serde_json::Number::from_f64(number(value)?).map(Json::Number),
         "string" => value.unpack_str().map(Json::from),
         "list" | "tuple" => list(value)?

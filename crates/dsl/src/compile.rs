@@ -8,8 +8,8 @@ use meson_core::definition::Definition;
 
 use crate::builtins;
 use crate::diagnostic::{Diagnostic, Diagnostics, Warning};
-use crate::evaluate::{load_file, load_prelude, the_workflow};
-use crate::fault::Focus;
+use crate::evaluate::{load_prelude, load_workflow};
+use crate::fault::{Fault, Focus};
 use crate::files::{Files, Folder};
 use crate::flow::WorkflowDef;
 use crate::locate::locate;
@@ -21,7 +21,10 @@ use crate::warnings;
 
 #[derive(Debug, Clone)]
 pub struct Compiled {
+    /// As a coordinator [completes](meson_core::complete) it.
     pub definition: Definition,
+    /// As the file describes it. Python adds the digests of packages to this one.
+    pub described: Definition,
     /// Files that the steps need, sorted. Paths are relative to the folder of the workflow file.
     pub files: Vec<PathBuf>,
     /// Those of them that are in an argument `files`. A step may read them as data, even if they are Python modules.
@@ -40,14 +43,7 @@ pub fn compile(
     options: &Options,
 ) -> Result<Compiled, Diagnostics> {
     // Starlark's parser and compiler are recursive. A thread of its own guarantees a stack that is large enough.
-    let failed = |message: String| {
-        Diagnostics::one(Diagnostic::about_file(
-            entry.to_owned(),
-            "evaluation",
-            message,
-            None,
-        ))
-    };
+    let failed = |message: String| vec![Fault::new("evaluation", message).about_file(entry)];
     std::thread::scope(|scope| {
         std::thread::Builder::new()
             .name("meson-dsl".to_owned())
@@ -66,6 +62,7 @@ pub fn compile(
                 ))
             })
     })
+    .map_err(Diagnostics::from)
 }
 
 /// Enough for [`Limits::nesting`](crate::Limits::nesting): a level needs up to 80 KiB in a build without optimization.
@@ -76,23 +73,15 @@ fn compile_here(
     entry: &Path,
     files: &dyn Files,
     options: &Options,
-) -> Result<Compiled, Diagnostics> {
+) -> Result<Compiled, Vec<Diagnostic>> {
     let session = Session::new(files, options, builtins::globals());
     load_prelude(&session)?;
-    let entry =
-        crate::files::resolve(Path::new(""), &entry.to_string_lossy()).map_err(|problem| {
-            let (message, help) = problem.explain();
-            Diagnostics::one(Diagnostic::about_file(
-                entry.to_owned(),
-                "path",
-                message.to_owned(),
-                Some(help.to_owned()),
-            ))
-        })?;
-    let loaded = load_file(&session, &entry)?;
-    let workflow = the_workflow(&session, &entry, &loaded)
-        .map_err(|diagnostic| Diagnostics::one(*diagnostic))?;
-    let lowered = lower(&session, &workflow)?;
+    let entry = crate::files::resolve(Path::new(""), &entry.to_string_lossy())
+        .map_err(|problem| vec![Fault::from(problem).about_file(entry)])?;
+    let workflow = load_workflow(&session, &entry)?;
+    let mut lowered = lower(&session, &workflow)?;
+    let described = lowered.definition.clone();
+    meson_core::complete::complete(&mut lowered.definition);
     validate(&session, &workflow, &lowered)?;
     if let Some(given) = &options.params {
         meson_core::params::bind(&lowered.definition, given.clone()).map_err(|error| {
@@ -101,12 +90,13 @@ fn compile_here(
                 &workflow.site,
                 &Focus::Argument("params".to_owned()),
             );
-            Diagnostics::one(Diagnostic::at(&place, "params", error.to_string(), None))
+            vec![Diagnostic::at(&place, "params", error.to_string(), None)]
         })?;
     }
     let warnings = warnings::warnings(&session, &entry, &workflow, &lowered);
     Ok(Compiled {
         definition: lowered.definition,
+        described,
         files: session.bundle.borrow().iter().cloned().collect(),
         listed: session.listed.borrow().iter().cloned().collect(),
         warnings,
@@ -118,7 +108,7 @@ fn validate(
     session: &Session<'_>,
     workflow: &WorkflowDef,
     lowered: &Lowered,
-) -> Result<(), Diagnostics> {
+) -> Result<(), Vec<Diagnostic>> {
     let problems = match meson_core::validate::validate(&lowered.definition) {
         Ok(()) => return Ok(()),
         Err(problems) => problems,
@@ -135,18 +125,15 @@ fn validate(
         let help = (!problem.remedy.is_empty()).then_some(problem.remedy);
         Diagnostic::at(&place, "invalid", problem.message, help)
     });
-    Err(Diagnostics::from(diagnostics.collect::<Vec<_>>()))
+    Err(diagnostics.collect())
 }
 
 /// Compiles a workflow file on disk. It can only use files in its own folder.
 pub fn compile_path(file: &Path, options: &Options) -> Result<Compiled, Diagnostics> {
     let unreadable = |error: std::io::Error| {
-        Diagnostics::one(Diagnostic::about_file(
-            file.to_owned(),
-            "unreadable-file",
-            format!("cannot read {}: {error}", file.display()),
-            Some("check the path".to_owned()),
-        ))
+        let message = format!("cannot read {}: {error}", file.display());
+        let fault = Fault::new("unreadable-file", message).help("check the path");
+        vec![fault.about_file(file)]
     };
     let (folder, name) = Folder::of(file).map_err(unreadable)?;
     compile(&name, &folder, options)

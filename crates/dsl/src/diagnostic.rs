@@ -4,15 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+pub use miette::Severity;
 use miette::{LabeledSpan, NamedSource, SourceCode, SourceSpan};
 use starlark::codemap::FileSpan;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Severity {
-    /// The workflow cannot be submitted.
-    Error,
-    Warning,
-}
 
 /// A second place that belongs to a diagnostic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,10 +18,12 @@ pub struct Label {
     pub text: String,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{message}")]
 pub struct Diagnostic {
     /// A stable identifier, like `unknown-output`.
     pub code: &'static str,
+    /// After an error, the workflow cannot be submitted.
     pub severity: Severity,
     pub message: String,
     /// The remedy.
@@ -44,7 +40,7 @@ pub struct Diagnostic {
     pub length: usize,
     /// Other places in the same file.
     pub labels: Vec<Label>,
-    source: Arc<NamedSource<String>>,
+    file_text: Arc<NamedSource<String>>,
 }
 
 fn length(span: &FileSpan) -> usize {
@@ -74,40 +70,17 @@ impl Diagnostic {
             offset,
             length: length(span),
             labels: Vec::new(),
-            source: Arc::new(
+            file_text: Arc::new(
                 NamedSource::new(span.filename(), span.file.source().to_owned())
                     .with_language("Python"),
             ),
         }
     }
 
-    /// Reports a problem with a file that could not be read. There is no source line to show.
-    pub(crate) fn about_file(
-        file: PathBuf,
-        code: &'static str,
-        message: String,
-        help: Option<String>,
-    ) -> Self {
-        let name = file.display().to_string();
-        Self {
-            code,
-            severity: Severity::Error,
-            message,
-            help,
-            file,
-            line: 1,
-            column: 1,
-            offset: 0,
-            length: 0,
-            labels: Vec::new(),
-            source: Arc::new(NamedSource::new(name, String::new())),
-        }
-    }
-
     /// Adds a second place. If it is in another file, it is added to the help text.
     pub(crate) fn label(mut self, span: &FileSpan, text: impl Into<String>) -> Self {
         let text = text.into();
-        if span.filename() == self.source.name() {
+        if span.filename() == self.file_text.name() {
             let offset = span.span.begin().get() as usize;
             if offset != self.offset {
                 self.labels.push(Label {
@@ -149,24 +122,13 @@ impl Diagnostic {
     }
 }
 
-impl fmt::Display for Diagnostic {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Diagnostic {}
-
 impl miette::Diagnostic for Diagnostic {
     fn code<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
         Some(Box::new(self.code))
     }
 
-    fn severity(&self) -> Option<miette::Severity> {
-        Some(match self.severity {
-            Severity::Error => miette::Severity::Error,
-            Severity::Warning => miette::Severity::Warning,
-        })
+    fn severity(&self) -> Option<Severity> {
+        Some(self.severity)
     }
 
     fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
@@ -176,11 +138,11 @@ impl miette::Diagnostic for Diagnostic {
     }
 
     fn source_code(&self) -> Option<&dyn SourceCode> {
-        (!self.source.inner().is_empty()).then_some(&*self.source as &dyn SourceCode)
+        (!self.file_text.inner().is_empty()).then_some(&*self.file_text as &dyn SourceCode)
     }
 
     fn labels(&self) -> Option<Box<dyn Iterator<Item = LabeledSpan> + '_>> {
-        if self.source.inner().is_empty() {
+        if self.file_text.inner().is_empty() {
             return None;
         }
         let span = |offset: usize, length: usize| SourceSpan::new(offset.into(), length);
@@ -200,12 +162,6 @@ pub struct Diagnostics {
 }
 
 impl Diagnostics {
-    pub(crate) fn one(diagnostic: Diagnostic) -> Self {
-        Self {
-            list: vec![diagnostic],
-        }
-    }
-
     pub fn render(&self, color: bool, width: usize) -> String {
         self.list
             .iter()

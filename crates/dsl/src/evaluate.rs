@@ -1,9 +1,7 @@
 //! Evaluates a workflow file and the files that it loads, within the limits of [`Options`](crate::Options).
 
-use std::cell::RefCell;
 use std::collections::HashMap;
-use std::path::Path;
-use std::rc::Rc;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meson_core::definition::Definition;
@@ -16,6 +14,7 @@ use crate::fault::{Fault, out_of_memory};
 use crate::files;
 use crate::flow::WorkflowDef;
 use crate::lower;
+use crate::memory;
 use crate::session::{Context, LoadedFile, Session};
 use crate::source::{self, is_internal};
 use crate::starlark_errors::diagnose;
@@ -27,33 +26,27 @@ const PRELUDE_TEXT: &str = include_str!("prelude/steps.star");
 type Result<T, E = Vec<Diagnostic>> = std::result::Result<T, E>;
 
 pub(crate) fn load_prelude(session: &Session<'_>) -> Result<()> {
-    let (module, _) = evaluate(session, Path::new(PRELUDE), PRELUDE_TEXT.to_owned())?;
-    *session.prelude.borrow_mut() = Some(module);
+    let loaded = evaluate(session, Path::new(PRELUDE), PRELUDE_TEXT.to_owned())?;
+    *session.prelude.borrow_mut() = Some(loaded.module);
     Ok(())
 }
 
 /// Evaluates the file at `path`, unless this was done before.
-pub(crate) fn load_file(session: &Session<'_>, path: &Path) -> Result<LoadedFile> {
+fn load_file(session: &Session<'_>, path: &Path) -> Result<LoadedFile> {
     if let Some(loaded) = session.modules.borrow().get(path) {
         return Ok(loaded.clone());
     }
     let limits = &session.options.limits;
     if session.modules.borrow().len() + session.open.borrow().len() >= limits.files {
         let message = format!("more than {} files are loaded", limits.files);
-        let help = "combine some of the files".to_owned();
-        return Err(vec![Diagnostic::about_file(
-            path.to_owned(),
-            "too-many-files",
-            message,
-            Some(help),
-        )]);
+        let fault = Fault::new("too-many-files", message).help("combine some of the files");
+        return Err(vec![fault.about_file(path)]);
     }
     let text = read(session, path)?;
     session.open.borrow_mut().push(path.to_owned());
     let result = evaluate(session, path, text);
     session.open.borrow_mut().pop();
-    let (module, workflows) = result?;
-    let loaded = LoadedFile { module, workflows };
+    let loaded = result?;
     session
         .modules
         .borrow_mut()
@@ -64,12 +57,7 @@ pub(crate) fn load_file(session: &Session<'_>, path: &Path) -> Result<LoadedFile
 fn read(session: &Session<'_>, path: &Path) -> Result<String> {
     let limit = session.options.limits.file_bytes;
     let problem = |code, message: String, help: &str| {
-        vec![Diagnostic::about_file(
-            path.to_owned(),
-            code,
-            message,
-            Some(help.to_owned()),
-        )]
+        vec![Fault::new(code, message).help(help).about_file(path)]
     };
     let unreadable = |error: std::io::Error| {
         problem(
@@ -92,11 +80,7 @@ fn read(session: &Session<'_>, path: &Path) -> Result<String> {
     session.files.read(path, limit).map_err(unreadable)
 }
 
-fn evaluate(
-    session: &Session<'_>,
-    path: &Path,
-    text: String,
-) -> Result<(FrozenModule, Vec<Arc<WorkflowDef>>)> {
+fn evaluate(session: &Session<'_>, path: &Path, text: String) -> Result<LoadedFile> {
     let name = path.display().to_string();
     let limits = &session.options.limits;
     let (ast, index) =
@@ -118,30 +102,23 @@ fn evaluate(
     let context = Context {
         session,
         file: path.to_owned(),
-        workflows: Default::default(),
+        workflow: Default::default(),
     };
 
     Module::with_temp_heap(|module| {
         if let Some(prelude) = &*session.prelude.borrow() {
             module.import_public_symbols(prelude);
         }
-        let last: Rc<RefCell<Option<FileSpan>>> = Rc::default();
+        memory::set_statement(None);
         let failed = |error: &starlark::Error| {
-            let last = last.borrow().clone();
+            let last = memory::statement();
             diagnose(
                 session,
                 last.unwrap_or_else(|| session.start_of(&name)),
                 error,
             )
         };
-        let misconfigured = |error: String| {
-            vec![Diagnostic::about_file(
-                path.to_owned(),
-                "evaluation",
-                error,
-                None,
-            )]
-        };
+        let misconfigured = |error: String| vec![Fault::new("evaluation", error).about_file(path)];
         {
             let mut eval = Evaluator::new(&module);
             eval.extra = Some(&context);
@@ -154,17 +131,18 @@ fn evaluate(
                 .map_err(|error| misconfigured(error.to_string()))?;
             let check = HeapCheck {
                 heap_bytes: limits.heap_bytes,
-                last: Rc::clone(&last),
             };
             eval.before_stmt_for_dap(BeforeStmtFunc::from_dyn(Box::new(check)));
-            eval.eval_module(ast, &session.globals)
-                .map_err(|error| failed(&error))?;
+            memory::limited(limits.heap_bytes, || {
+                eval.eval_module(ast, &session.globals)
+            })
+            .map_err(|error| failed(&error))?;
         }
-        let workflows = context.workflows.take();
-        let frozen = module
+        let workflow = context.workflow.take();
+        let module = module
             .freeze()
             .map_err(|error| misconfigured(format!("cannot keep the file's values: {error:?}")))?;
-        Ok((frozen, workflows))
+        Ok(LoadedFile { module, workflow })
     })
 }
 
@@ -172,8 +150,6 @@ fn evaluate(
 /// `text += text` can double it in each of them.
 struct HeapCheck {
     heap_bytes: usize,
-    /// The last statement, because errors about limits have no place.
-    last: Rc<RefCell<Option<FileSpan>>>,
 }
 
 impl<'e> BeforeStmtFuncDyn<'e> for HeapCheck {
@@ -185,7 +161,7 @@ impl<'e> BeforeStmtFuncDyn<'e> for HeapCheck {
     ) -> starlark::Result<()> {
         let span = span.to_file_span();
         if !is_internal(&span) {
-            *self.last.borrow_mut() = Some(span);
+            memory::set_statement(Some(span));
         }
         if eval.heap().peak_allocated_bytes() > self.heap_bytes {
             Err(out_of_memory(self.heap_bytes).into())
@@ -205,33 +181,37 @@ fn load_module(
     if name == PRELUDE {
         return session.prelude.borrow().clone().ok_or_else(Vec::new);
     }
-    let problem =
-        |code, message: String, help: String| vec![Diagnostic::at(span, code, message, Some(help))];
-    if name.starts_with('@') {
-        return Err(problem(
+    let folder = from.parent().unwrap_or(Path::new(""));
+    let path = if name.starts_with('@') {
+        let fault = Fault::new(
             "missing-file",
             format!("the module `{name}` does not exist"),
-            format!("the standard steps are in \"{PRELUDE}\""),
-        ));
-    }
-    let folder = from.parent().unwrap_or(Path::new(""));
-    let path = files::resolve(folder, name).map_err(|found| {
-        let (message, help) = found.explain();
-        problem("path", message.to_owned(), help.to_owned())
-    })?;
-    if !session.files.exists(&path) {
-        return Err(problem(
-            "missing-file",
-            format!("cannot find the file `{name}`"),
-            format!(
-                "the path is relative to this file, so Meson looked for {}",
-                path.display()
-            ),
-        ));
-    }
-    check_chain(session, &path)
-        .map_err(|fault| problem(fault.code, fault.message, fault.help.unwrap_or_default()))?;
+        );
+        Err(fault.help(format!("the standard steps are in \"{PRELUDE}\"")))
+    } else {
+        find_file(session, folder, name, "file")
+    };
+    let path = path.map_err(|fault| vec![fault.at(span)])?;
     Ok(load_file(session, &path)?.module)
+}
+
+/// Returns the path of a file that a file in `folder` may load. `what` describes it in an error.
+fn find_file(
+    session: &Session<'_>,
+    folder: &Path,
+    name: &str,
+    what: &str,
+) -> Result<PathBuf, Fault> {
+    let path = files::resolve(folder, name)?;
+    if !session.files.exists(&path) {
+        let message = format!("cannot find the {what} `{name}`");
+        return Err(Fault::new("missing-file", message).help(format!(
+            "the path is relative to this file, so Meson looked for {}",
+            path.display()
+        )));
+    }
+    check_chain(session, &path)?;
+    Ok(path)
 }
 
 /// Refuses files that load each other in a cycle, or too many levels deep.
@@ -266,42 +246,18 @@ fn check_chain(session: &Session<'_>, path: &Path) -> Result<(), Fault> {
 /// Compiles the workflow of another file, for `run_workflow("other.star")`.
 pub(crate) fn run_workflow(context: &Context<'_>, path: &str) -> Result<Definition, Fault> {
     let session = context.session;
-    let full = files::resolve(context.folder(), path).map_err(|problem| {
-        let (message, help) = problem.explain();
-        Fault::new("path", message).help(help).arg("workflow")
-    })?;
-    if !session.files.exists(&full) {
-        return Err(Fault::new(
-            "missing-file",
-            format!("cannot find the workflow file `{path}`"),
-        )
-        .help(format!(
-            "the path is relative to this file, so Meson looked for {}",
-            full.display()
-        ))
-        .arg("workflow"));
-    }
-    check_chain(session, &full).map_err(|fault| fault.arg("workflow"))?;
-    let loaded = load_file(session, &full).map_err(Fault::nested)?;
-    let workflow = the_workflow(session, &full, &loaded)
-        .map_err(|diagnostic| Fault::nested(vec![*diagnostic]))?;
-    Ok(lower::lower(session, &workflow)
-        .map_err(Fault::nested)?
-        .definition)
+    let path = find_file(session, context.folder(), path, "workflow file")
+        .map_err(|fault| fault.arg("workflow"))?;
+    let workflow = load_workflow(session, &path).map_err(Fault::nested)?;
+    let lowered = lower::lower(session, &workflow).map_err(Fault::nested)?;
+    Ok(lowered.definition)
 }
 
-pub(crate) fn the_workflow(
-    session: &Session<'_>,
-    path: &Path,
-    loaded: &LoadedFile,
-) -> Result<Arc<WorkflowDef>, Box<Diagnostic>> {
-    loaded.workflows.first().cloned().ok_or_else(|| {
-        let start = session.start_of(&path.display().to_string());
-        Box::new(Diagnostic::at(
-            &start,
-            "no-workflow",
-            "the file defines no workflow",
-            Some("add workflow(name = \"my_workflow\", flow = a >> b) at the end".to_owned()),
-        ))
+/// Evaluates a file, and returns its workflow.
+pub(crate) fn load_workflow(session: &Session<'_>, path: &Path) -> Result<Arc<WorkflowDef>> {
+    load_file(session, path)?.workflow.ok_or_else(|| {
+        let fault = Fault::new("no-workflow", "the file defines no workflow")
+            .help("add workflow(name = \"my_workflow\", flow = a >> b) at the end");
+        vec![fault.at(&session.start_of(&path.display().to_string()))]
     })
 }

@@ -2,9 +2,13 @@
 //!
 //! A [`Fault`] names the part of the call that is wrong. [`locate`](crate::locate) finds its place in the file.
 
-use starlark::codemap::FileSpan;
+use std::path::Path;
+
+use meson_core::definition::Step;
+use starlark::codemap::{CodeMap, FileSpan, Span};
 
 use crate::diagnostic::Diagnostic;
+use crate::files::PathProblem;
 use crate::signatures::argument_for;
 use crate::suggest;
 
@@ -76,6 +80,26 @@ impl Fault {
     pub(crate) fn arg(self, name: &str) -> Self {
         self.on(Focus::Argument(name.to_owned()))
     }
+
+    /// Reports it at a known place, whatever its focus.
+    pub(crate) fn at(self, place: &FileSpan) -> Diagnostic {
+        Diagnostic::at(place, self.code, self.message, self.help)
+    }
+
+    /// Reports a problem with a file that could not be read. There is no source line to show.
+    pub(crate) fn about_file(self, file: &Path) -> Diagnostic {
+        let empty = CodeMap::new(file.display().to_string(), String::new());
+        let mut diagnostic = self.at(&empty.file_span(Span::default()));
+        file.clone_into(&mut diagnostic.file);
+        diagnostic
+    }
+}
+
+impl From<PathProblem> for Fault {
+    fn from(problem: PathProblem) -> Self {
+        let (message, help) = problem.explain();
+        Self::new("path", message).help(help)
+    }
 }
 
 impl From<Fault> for starlark::Error {
@@ -93,6 +117,11 @@ pub(crate) fn out_of_memory(limit: usize) -> Fault {
     .help("a workflow file only describes steps; let a step write large lists as an output, and loop over it with for_each(...)")
 }
 
+pub(crate) fn missing_keyword(function: &str, name: &str) -> Fault {
+    let message = format!("{function}() needs the argument `{name}`");
+    Fault::new("arguments", message).help(format!("add {name} = …"))
+}
+
 pub(crate) fn unknown_keyword(function: &str, name: &str, known: &[&str]) -> Fault {
     let help = match argument_for(name) {
         argument if known.contains(&argument) => Some(format!("did you mean `{argument}`?")),
@@ -107,8 +136,8 @@ pub(crate) fn unknown_keyword(function: &str, name: &str, known: &[&str]) -> Fau
 }
 
 /// `step.output` where the step does not declare that output.
-pub(crate) fn unknown_output(step: &str, output: &str, outputs: &[String]) -> Fault {
-    let names: Vec<&str> = outputs.iter().map(String::as_str).collect();
+pub(crate) fn unknown_output(step: &str, output: &str, declared: Option<&Step>) -> Fault {
+    let names: Vec<&str> = declared.into_iter().flat_map(Step::output_names).collect();
     Fault::new(
         "unknown-output",
         format!("step `{step}` has no output `{output}`"),

@@ -3,11 +3,8 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use meson_core::definition::{Automation, Carried, Items, Join, Replication};
-use meson_core::owner::Owner;
-use meson_core::residency::Residency;
+use meson_core::definition::{Definition, Join, NodeKind};
 use meson_core::search::Search;
-use meson_core::units::Duration;
 use starlark::codemap::FileSpan;
 
 use crate::fault::Fault;
@@ -36,30 +33,19 @@ pub(crate) enum FlowKind {
     Parallel(Chain, Join),
     /// Parts, and for each the positions of the earlier parts that it waits for. Only `order` creates this.
     Graph(Chain, Vec<Vec<usize>>),
-    ForEach {
-        over: Vec<(String, Items)>,
-        /// Whether iteration `n` gets the value `n` of each list.
-        zip: bool,
-        /// Set if the iterations are trials.
-        search: Option<Search>,
-        body: Child,
-        max_parallel: Option<u32>,
-        max_failures: f64,
-        site: CallSite,
-    },
-    When {
-        cond: String,
-        then: Child,
-        otherwise: Option<Child>,
-        site: CallSite,
-    },
-    Repeat {
-        body: Child,
-        until: String,
-        max_rounds: u32,
-        carry: Vec<Carried>,
-        site: CallSite,
-    },
+    Function(Function),
+}
+
+/// A loop or a condition.
+#[derive(Debug, Clone)]
+pub(crate) struct Function {
+    /// Its expressions may contain placeholders. The ids of its children have no meaning until `lower` sets them.
+    pub(crate) node: NodeKind,
+    /// The body of a loop, or the branches of a condition. Never empty.
+    pub(crate) parts: Vec<Child>,
+    /// Set if the iterations are trials.
+    pub(crate) search: Option<Search>,
+    pub(crate) site: CallSite,
 }
 
 /// A part of a flow, and the place where the file uses it.
@@ -67,6 +53,13 @@ pub(crate) enum FlowKind {
 pub(crate) struct Child {
     pub(crate) flow: Arc<Flow>,
     pub(crate) at: Option<FileSpan>,
+}
+
+impl From<Arc<Flow>> for Child {
+    /// Returns a part whose place is unknown.
+    fn from(flow: Arc<Flow>) -> Self {
+        Self { flow, at: None }
+    }
 }
 
 /// A list that grows without a copy: `flow = flow >> step` in a loop costs one push per iteration.
@@ -108,26 +101,16 @@ impl Chain {
 
 /// Returns whether a sequence has work with a cleanup step. Inside of a longer sequence, that step would also follow earlier work.
 pub(crate) fn is_cleanup_scope(items: &[Child]) -> bool {
-    let is_cleanup =
-        |item: &Child| matches!(&item.flow.kind, FlowKind::Step(step) if step.step.cleanup);
-    items
-        .iter()
-        .position(is_cleanup)
-        .is_some_and(|first| first > 0)
+    let first = items.iter().position(|item| item.flow.is_cleanup());
+    first.is_some_and(|first| first > 0)
 }
 
 /// The result of `workflow(…)`.
 #[derive(Debug)]
 pub(crate) struct WorkflowDef {
-    pub(crate) name: String,
-    pub(crate) doc: String,
+    /// Its settings. `lower` adds the parameters and the nodes.
+    pub(crate) definition: Definition,
     pub(crate) params: Vec<Arc<ParamDef>>,
-    pub(crate) owner: Owner,
-    pub(crate) region: String,
-    pub(crate) replication: Replication,
-    pub(crate) residency: Residency,
-    pub(crate) retention: Option<Duration>,
-    pub(crate) automation: Automation,
     pub(crate) flow: Arc<Flow>,
     pub(crate) site: CallSite,
     /// The file that defines it.
@@ -170,12 +153,7 @@ impl Flow {
     }
 
     pub(crate) fn step(step: Arc<StepDef>) -> Arc<Self> {
-        Arc::new(Self {
-            kind: FlowKind::Step(step),
-            depth: 0,
-            has_start: false,
-            has_end: false,
-        })
+        Self::inferred(FlowKind::Step(step))
     }
 
     /// Creates a flow without the checks for flows that a file writes.
@@ -193,33 +171,45 @@ impl Flow {
         match &self.kind {
             FlowKind::Step(step) => Some(Arc::clone(step)),
             FlowKind::Sequence(chain) => chain.items().last()?.flow.last_step(),
-            FlowKind::ForEach { body, .. } | FlowKind::Repeat { body, .. } => body.flow.last_step(),
+            FlowKind::Function(it) if it.node.is_loop() => it.parts[0].flow.last_step(),
             FlowKind::Empty
             | FlowKind::Parallel(..)
             | FlowKind::Graph(..)
-            | FlowKind::When { .. } => None,
+            | FlowKind::Function(_) => None,
+        }
+    }
+
+    /// Returns the flows that it contains directly.
+    pub(crate) fn parts(&self) -> Vec<Child> {
+        match &self.kind {
+            FlowKind::Empty | FlowKind::Step(_) => Vec::new(),
+            FlowKind::Sequence(chain)
+            | FlowKind::Parallel(chain, _)
+            | FlowKind::Graph(chain, _) => chain.items(),
+            FlowKind::Function(function) => function.parts.clone(),
+        }
+    }
+
+    /// Returns every step of the flow. A step that is used twice is listed twice.
+    pub(crate) fn steps(&self) -> Vec<Arc<StepDef>> {
+        match &self.kind {
+            FlowKind::Step(step) => vec![Arc::clone(step)],
+            _ => self.parts().iter().flat_map(|it| it.flow.steps()).collect(),
         }
     }
 
     /// Adds the loops and conditions that a flow function contains directly.
     pub(crate) fn functions_inside(&self, found: &mut Vec<Arc<Self>>) {
-        let parts = match &self.kind {
-            FlowKind::Empty | FlowKind::Step(_) => Vec::new(),
-            FlowKind::Sequence(chain)
-            | FlowKind::Parallel(chain, _)
-            | FlowKind::Graph(chain, _) => chain.items(),
-            FlowKind::ForEach { body, .. } | FlowKind::Repeat { body, .. } => vec![body.clone()],
-            FlowKind::When {
-                then, otherwise, ..
-            } => std::iter::once(then).chain(otherwise).cloned().collect(),
-        };
-        for part in parts {
+        for part in self.parts() {
             match part.flow.kind {
-                FlowKind::Sequence(_) | FlowKind::Parallel(..) => part.flow.functions_inside(found),
-                FlowKind::Empty | FlowKind::Step(_) => {}
-                _ => found.push(part.flow),
+                FlowKind::Function(_) => found.push(part.flow),
+                _ => part.flow.functions_inside(found),
             }
         }
+    }
+
+    pub(crate) fn is_cleanup(&self) -> bool {
+        matches!(&self.kind, FlowKind::Step(step) if step.step.cleanup)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -293,10 +283,7 @@ impl Flow {
         };
         let mut flow = first.clone();
         for part in parts {
-            flow = Child {
-                flow: Self::then(&flow, part)?,
-                at: None,
-            };
+            flow = Child::from(Self::then(&flow, part)?);
         }
         Ok(flow.flow)
     }
@@ -321,31 +308,13 @@ impl Flow {
         Self::new(FlowKind::Parallel(chain, join), depth, false, false)
     }
 
-    /// Runs these steps at the same time, and then `flow`.
-    pub(crate) fn after(first: Vec<Arc<StepDef>>, flow: &Arc<Self>) -> Arc<Self> {
-        let child = |flow: Arc<Self>| Child { flow, at: None };
-        let chain = |parts: Vec<Child>| Chain::default().extended(parts);
-        let of = |kind| {
-            Arc::new(Self {
-                kind,
-                depth: flow.depth,
-                has_start: false,
-                has_end: false,
-            })
-        };
-        let first = first.into_iter().map(|step| child(Self::step(step)));
-        let first = of(FlowKind::Parallel(chain(first.collect()), Join::All));
-        let both = vec![child(first), child(Arc::clone(flow))];
-        of(FlowKind::Sequence(chain(both)))
-    }
-
-    /// Puts a flow function around `parts`.
-    pub(crate) fn nested(kind: FlowKind, parts: &[&Child]) -> Result<Arc<Self>, Fault> {
-        let depth = parts
-            .iter()
-            .map(|part| part.flow.depth + 1)
-            .max()
-            .unwrap_or(0);
-        Self::new(kind, depth, false, false)
+    pub(crate) fn function(function: Function) -> Result<Arc<Self>, Fault> {
+        let depth = function.parts.iter().map(|part| part.flow.depth + 1).max();
+        Self::new(
+            FlowKind::Function(function),
+            depth.unwrap_or(0),
+            false,
+            false,
+        )
     }
 }

@@ -18,28 +18,27 @@
 //! | `compile` | the entry point |
 //! | `builtins` | the functions of the language |
 //! | `evaluate`, `warnings` | run a file; find probable mistakes |
-//! | `lower`, `batches`, `order`, `scope`, `shape` | turn a flow into a definition |
+//! | `lower`, `order`, `scope`, `shape` | turn a flow into a definition |
 //! | `starlark_errors`, `locate` | find the place of an error in the file |
 //! | `session` | state shared by all files of a compilation |
 //! | `arguments`, `names`, `values` | read arguments of calls; the values of the language |
 //! | `flow`, `model` | steps, parameters, flows, workflows |
 //! | `scripts` | read Python and R files |
 //! | `fault`, `suggest`, `signatures` | errors of calls, with suggestions |
-//! | `source`, `files`, `options`, `diagnostic`, `draw`, `edges`, `sampling` | independent of the others |
+//! | `source`, `files`, `options`, `diagnostic`, `draw`, `sampling` | independent of the others |
 
 mod arguments;
-mod batches;
 mod builtins;
 mod compile;
 mod diagnostic;
 pub mod draw;
-mod edges;
 mod evaluate;
 mod fault;
 mod files;
 mod flow;
 mod locate;
 mod lower;
+mod memory;
 mod model;
 mod names;
 mod options;
@@ -60,6 +59,7 @@ pub use self::compile::{Compiled, compile, compile_path};
 pub use self::diagnostic::{Diagnostic, Diagnostics, Label, Severity, Warning};
 pub use self::draw::{DrawOptions, draw};
 pub use self::files::{Files, Folder, Memory};
+pub use self::memory::LimitedAllocator;
 pub use self::options::{History, Limits, Options};
 
 #[doc(no_inline)]

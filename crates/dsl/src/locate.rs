@@ -11,7 +11,7 @@ use crate::source::{CallSite, find_in};
 /// Converts a fault of the call at `site`. The diagnostic points at the part that is wrong.
 pub(crate) fn into_diagnostic(fault: Fault, session: &Session<'_>, site: &CallSite) -> Diagnostic {
     let place = locate(session, site, &fault.focus);
-    let diagnostic = Diagnostic::at(&place, fault.code, fault.message, fault.help);
+    let diagnostic = fault.at(&place);
     // If the place is inside a function, the call in the workflow file is shown too.
     match site.0.last() {
         Some(outer) if site.0.len() > 1 && !is_within(&place, outer) => {
@@ -33,10 +33,7 @@ pub(crate) fn locate(session: &Session<'_>, site: &CallSite, focus: &Focus) -> F
         return place.clone();
     }
     let part = |span: &FileSpan| -> Option<FileSpan> {
-        let at = |inner: Span| FileSpan {
-            file: span.file.clone(),
-            span: inner,
-        };
+        let at = |inner: Span| span.file.file_span(inner);
         let index = session.index(span.filename());
         let places = index.as_ref().and_then(|index| index.call(span.span));
         let named = |wanted: &str| {
@@ -72,10 +69,6 @@ fn positional_argument(session: &Session<'_>, site: &CallSite, focus: &Focus) ->
         let n = signature(&places.callee)?
             .iter()
             .position(|argument| argument == name)?;
-        let value = places.positional.get(n)?;
-        Some(FileSpan {
-            file: span.file.clone(),
-            span: *value,
-        })
+        Some(span.file.file_span(*places.positional.get(n)?))
     })
 }

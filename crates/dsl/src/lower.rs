@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use meson_core::definition::{
-    Cache, Carried, Definition, FORMAT, Graph, Items, Node, NodeKind, Param, SIGNAL, Step, StepKind,
+    Batching, Cache, Carried, Definition, Graph, Items, Node, NodeKind, Param, SIGNAL, Step,
+    StepKind,
 };
 use meson_core::expression::{Expression, ExpressionError, Reference, Template};
 use meson_core::ids::NodeId;
@@ -14,17 +15,16 @@ use meson_core::search::Search;
 use sha2::{Digest, Sha256};
 use starlark::codemap::FileSpan;
 
-use crate::batches;
 use crate::diagnostic::Diagnostic;
 use crate::fault::{Fault, Focus};
-use crate::flow::{Child, Flow, FlowKind, WorkflowDef};
+use crate::flow::{Child, FlowKind, Function, WorkflowDef};
 use crate::locate::{into_diagnostic, locate};
 use crate::model::{ParamDef, StepDef, fill, placeholder_id, takes_arguments};
 use crate::names::check_name;
 use crate::order::order;
 use crate::scope::Scope;
 use crate::session::Session;
-use crate::shape::{Shape, collect_steps, shape, templates};
+use crate::shape::{Shape, shape, templates};
 use crate::source::CallSite;
 
 /// The largest unpacked bundle.
@@ -38,15 +38,16 @@ pub(crate) struct Lowered {
     pub(crate) used: Vec<u32>,
 }
 
-/// Returns the steps that install the packages of others, each once.
-fn installers(steps: &[Arc<StepDef>]) -> Vec<Arc<StepDef>> {
-    let mut all: Vec<Arc<StepDef>> = Vec::new();
-    for installer in steps.iter().filter_map(|it| it.extras.environment.as_ref()) {
-        if all.iter().all(|known| known.id != installer.id) {
-            all.push(Arc::clone(installer));
-        }
+/// Names the steps of `batches` and `concat` after their function, unless the file has named them.
+fn name_batching(steps: &[Arc<StepDef>]) {
+    let is_unnamed = |it: &StepDef| it.name.get().is_none() && Batching::of(&it.step).is_some();
+    for step in steps.iter().filter(|it| is_unnamed(it)) {
+        let function = step.step.label();
+        let numbered = (2..).map(|number| format!("{function}_{number}"));
+        let mut names = std::iter::once(function.to_owned()).chain(numbered);
+        let free = names.find(|name| steps.iter().all(|it| it.name() != Some(name)));
+        let _ = step.name.set(free.unwrap_or_default());
     }
-    all
 }
 
 struct Lowering<'s, 'a> {
@@ -73,43 +74,26 @@ pub(crate) fn lower(
         names: HashMap::new(),
         problems: Vec::new(),
     };
-    batches::name_steps(&session.steps.borrow());
+    name_batching(&session.steps.borrow());
     let params = lowering.params(workflow);
-    let mut root = order(session, workflow)?;
-    let mut steps = Vec::new();
-    collect_steps(&root, &mut steps);
-    let mut first = installers(&steps);
-    while !first.is_empty() {
-        root.flow = Flow::after(first.clone(), &root.flow);
-        steps.splice(..0, first.clone());
-        first = installers(&first);
-    }
+    let root = order(session, workflow)?;
+    let steps = root.flow.steps();
     lowering.declare(&steps);
     let root = lowering.visit(&root, None);
-    batches::complete(&mut lowering.nodes);
 
     let mut problems = lowering.problems;
     if problems.is_empty() {
-        let index = session.index(&workflow.file.display().to_string());
-        let file_doc = index.map(|index| index.doc.clone()).unwrap_or_default();
-        let definition = Definition {
-            format: FORMAT,
-            name: workflow.name.clone(),
-            doc: if workflow.doc.is_empty() {
-                file_doc
-            } else {
-                workflow.doc.clone()
-            },
+        let mut definition = Definition {
             params,
-            owner: workflow.owner.clone(),
-            region: workflow.region.clone(),
-            replication: workflow.replication,
-            residency: workflow.residency.clone(),
-            retention: workflow.retention,
-            automation: workflow.automation.clone(),
             nodes: lowering.nodes,
             root,
+            ..workflow.definition.clone()
         };
+        if definition.doc.is_empty()
+            && let Some(index) = session.index(&workflow.file.display().to_string())
+        {
+            definition.doc.clone_from(&index.doc);
+        }
         let sites = steps
             .iter()
             .filter_map(|step| Some((step.name()?.to_owned(), step.site.clone())))
@@ -167,6 +151,7 @@ impl Lowering<'_, '_> {
             }
             self.names.insert(("param", *id), name.clone());
             params.push(Param {
+                is_given: false,
                 name: name.clone(),
                 kind: *kind,
                 default: default.clone(),
@@ -199,7 +184,7 @@ impl Lowering<'_, '_> {
                 continue;
             }
             let Some(name) = step.name() else {
-                let function = step.step.function_name();
+                let function = step.step.label();
                 let fault = Fault::new("unnamed", format!("this {function} step has no name"))
                     .help("assign it to a variable at the top level of the file, or write name = \"my_step\" (inside loops, lists and lambdas, only `name` works)");
                 self.problem(fault, &step.site);
@@ -227,170 +212,114 @@ impl Lowering<'_, '_> {
         }
     }
 
-    fn push(&mut self, parent: Option<NodeId>, kind: NodeKind) -> NodeId {
+    /// Adds the node of a part, followed by the nodes below it.
+    fn visit(&mut self, child: &Child, parent: Option<NodeId>) -> NodeId {
         let id = NodeId(u32::try_from(self.nodes.len()).unwrap_or(u32::MAX));
+        let kind = NodeKind::Sequence(Vec::new());
         self.nodes.push(Node { parent, kind });
+        let kind = match shape(child) {
+            Shape::Sequence(items) => NodeKind::Sequence(self.visit_in_order(&items, id)),
+            Shape::Parallel(branches, join) => {
+                let branches = self.visit_branches(&branches, id);
+                NodeKind::Parallel { branches, join }
+            }
+            Shape::One(child) => self.visit_one(&child, id),
+        };
+        self.nodes[id.0 as usize].kind = kind;
         id
     }
 
-    fn set(&mut self, id: NodeId, kind: NodeKind) {
-        if let Some(node) = self.nodes.get_mut(id.0 as usize) {
-            node.kind = kind;
-        }
+    fn visit_in_order(&mut self, parts: &[Child], parent: NodeId) -> Vec<NodeId> {
+        parts
+            .iter()
+            .map(|it| self.visit(it, Some(parent)))
+            .collect()
     }
 
-    fn visit(&mut self, child: &Child, parent: Option<NodeId>) -> NodeId {
-        match shape(child) {
-            Shape::Sequence(items) => {
-                let id = self.push(parent, NodeKind::Sequence(Vec::new()));
-                let children = items
-                    .iter()
-                    .map(|item| self.visit(item, Some(id)))
-                    .collect();
-                self.set(id, NodeKind::Sequence(children));
-                id
-            }
-            Shape::Parallel(branches, join) => {
-                let id = self.push(parent, NodeKind::Sequence(Vec::new()));
-                let mut children = Vec::new();
-                let mut done = Vec::new();
-                for branch in &branches {
-                    let mark = self.scope.mark();
-                    children.push(self.visit(branch, Some(id)));
-                    done.extend(self.scope.take_since(mark));
-                }
-                done.iter().for_each(|name| self.scope.add(name));
-                self.set(
-                    id,
-                    NodeKind::Parallel {
-                        branches: children,
-                        join,
-                    },
-                );
-                id
-            }
-            Shape::One(child) => self.visit_one(&child, parent),
+    /// Visits parts that cannot use the outputs of each other.
+    fn visit_branches(&mut self, branches: &[Child], parent: NodeId) -> Vec<NodeId> {
+        let mut children = Vec::new();
+        let mut done = Vec::new();
+        for branch in branches {
+            let mark = self.scope.mark();
+            children.push(self.visit(branch, Some(parent)));
+            done.extend(self.scope.take_since(mark));
         }
+        done.iter().for_each(|name| self.scope.add(name));
+        children
     }
 
-    fn visit_one(&mut self, child: &Child, parent: Option<NodeId>) -> NodeId {
+    fn visit_one(&mut self, child: &Child, id: NodeId) -> NodeKind {
         match &child.flow.kind {
-            FlowKind::Step(step) => self.visit_step(step, child.at.as_ref(), parent),
+            FlowKind::Step(step) => self.visit_step(step, child.at.as_ref()),
             FlowKind::Graph(parts, after) => {
-                let id = self.push(parent, NodeKind::Sequence(Vec::new()));
                 // Each part has an edge from its sources, so the scope may have all earlier parts.
-                let parts = parts.items();
-                let children = parts.iter().map(|it| self.visit(it, Some(id))).collect();
+                let children = self.visit_in_order(&parts.items(), id);
                 let after = after.clone();
-                self.set(id, NodeKind::Graph(Graph { children, after }));
-                id
+                NodeKind::Graph(Graph { children, after })
             }
-            FlowKind::ForEach {
-                over,
-                zip,
-                search,
-                body,
-                max_parallel,
-                max_failures,
-                site,
-            } => {
-                let id = self.push(parent, NodeKind::Sequence(Vec::new()));
-                let mut filled = Vec::new();
-                for (name, items) in over {
-                    if self.scope.flow.contains_key(name) || self.scope.is_loop_variable(name) {
+            FlowKind::Function(function) => self.visit_function(function, id),
+            // `shape` never returns these as `Shape::One`.
+            FlowKind::Empty | FlowKind::Sequence(_) | FlowKind::Parallel(..) => {
+                NodeKind::Sequence(Vec::new())
+            }
+        }
+    }
+
+    fn visit_function(&mut self, function: &Function, id: NodeId) -> NodeKind {
+        let Function { parts, site, .. } = function;
+        let mut node = function.node.clone();
+        match &mut node {
+            NodeKind::ForEach { over, body, .. } => {
+                for (name, items) in over.iter_mut() {
+                    if self.scope.flow.contains_key(name.as_str())
+                        || self.scope.is_loop_variable(name)
+                    {
                         let fault = Fault::new("duplicate", format!("the loop variable `{name}` has the same name as a step or an outer loop variable"))
                             .help("rename it")
                             .on(Focus::Text(format!("\"{name}\"")));
                         self.problem(fault, site);
                     }
-                    let items = match items {
-                        Items::Literal(values) => Items::Literal(values.clone()),
-                        Items::Computed(expression) => {
-                            Items::Computed(self.expression(&expression.0, site, "over"))
-                        }
-                    };
-                    filled.push((name.clone(), items));
+                    if let Items::Computed(list) = items {
+                        self.expression(list, site, "over");
+                    }
                 }
                 self.scope.enter_loop(over.iter().map(|(name, _)| name));
-                let body = self.visit(body, Some(id));
+                *body = self.visit(&parts[0], Some(id));
                 self.scope.leave_loop(over.len());
-                if let Some(search) = search {
-                    self.make_trial(body, search, site);
+                if let Some(search) = &function.search {
+                    self.make_trial(*body, search, site);
                 }
-                let kind = NodeKind::ForEach {
-                    over: filled,
-                    zip: *zip,
-                    body,
-                    max_parallel: *max_parallel,
-                    max_failures: *max_failures,
-                };
-                self.set(id, kind);
-                id
             }
-            FlowKind::When {
+            NodeKind::When {
                 cond,
                 then,
                 otherwise,
-                site,
             } => {
-                let id = self.push(parent, NodeKind::Sequence(Vec::new()));
-                let cond = self.expression(cond, site, "cond");
-                let mark = self.scope.mark();
-                let then = self.visit(then, Some(id));
-                let mut done = self.scope.take_since(mark);
-                let otherwise = otherwise
-                    .as_ref()
-                    .map(|otherwise| self.visit(otherwise, Some(id)));
-                done.extend(self.scope.take_since(mark));
-                done.iter().for_each(|name| self.scope.add(name));
-                self.set(
-                    id,
-                    NodeKind::When {
-                        cond,
-                        then,
-                        otherwise,
-                    },
-                );
-                id
+                self.expression(cond, site, "cond");
+                let branches = self.visit_branches(parts, id);
+                (*then, *otherwise) = (branches[0], branches.get(1).copied());
             }
-            FlowKind::Repeat {
-                body,
-                until,
-                max_rounds,
-                carry,
-                site,
+            NodeKind::Repeat {
+                body, until, carry, ..
             } => {
-                let id = self.push(parent, NodeKind::Sequence(Vec::new()));
-                let mut carry = carry.clone();
-                for carried in &mut carry {
-                    carried.first = self.expression(&carried.first.0, site, "carry");
+                for carried in carry.iter_mut() {
+                    self.expression(&mut carried.first, site, "carry");
                 }
                 self.scope.enter_repeat();
                 self.scope.enter_loop(carry.iter().map(|it| &it.name));
-                let body = self.visit(body, Some(id));
-                self.pass_carried(body, &carry);
-                let until = self.expression(until, site, "until");
-                for carried in &mut carry {
-                    carried.next = self.expression(&carried.next.0, site, "carry");
+                *body = self.visit(&parts[0], Some(id));
+                self.pass_carried(*body, carry);
+                self.expression(until, site, "until");
+                for carried in carry.iter_mut() {
+                    self.expression(&mut carried.next, site, "carry");
                 }
                 self.scope.leave_loop(carry.len());
                 self.scope.leave_repeat();
-                self.set(
-                    id,
-                    NodeKind::Repeat {
-                        body,
-                        until,
-                        max_rounds: *max_rounds,
-                        carry,
-                    },
-                );
-                id
             }
-            // `shape` never returns these as `Shape::One`.
-            FlowKind::Empty | FlowKind::Sequence(_) | FlowKind::Parallel(..) => {
-                self.push(parent, NodeKind::Sequence(Vec::new()))
-            }
+            _ => {}
         }
+        node
     }
 
     /// Adds the variables of a `repeat` to the inputs of the functions in its body, which get their arguments by name.
@@ -398,19 +327,14 @@ impl Lowering<'_, '_> {
     fn pass_carried(&mut self, body: NodeId, carry: &[Carried]) {
         let nodes = &mut self.nodes[body.0 as usize..];
         let mut unused = Vec::from_iter(carry.iter().map(|it| &it.name));
-        for node in nodes.iter() {
-            if let NodeKind::Step(step) = &node.kind {
-                unused.retain(|name| step.references().iter().all(|it| it.root != **name));
-            }
+        for step in nodes.iter().filter_map(Node::step) {
+            unused.retain(|name| step.references().iter().all(|it| it.root != **name));
         }
-        for node in nodes {
-            if let NodeKind::Step(step) = &mut node.kind
-                && takes_arguments(step)
-            {
-                for &name in &unused {
-                    let value = || Template(["${{ ", name, " }}"].concat());
-                    step.inputs.entry(name.clone()).or_insert_with(value);
-                }
+        let steps = nodes.iter_mut().filter_map(Node::step_mut);
+        for step in steps.filter(|it| takes_arguments(it)) {
+            for &name in &unused {
+                let value = || Template(["${{ ", name, " }}"].concat());
+                step.inputs.entry(name.clone()).or_insert_with(value);
             }
         }
     }
@@ -431,12 +355,7 @@ impl Lowering<'_, '_> {
         }
     }
 
-    fn visit_step(
-        &mut self,
-        def: &Arc<StepDef>,
-        at: Option<&FileSpan>,
-        parent: Option<NodeId>,
-    ) -> NodeId {
+    fn visit_step(&mut self, def: &Arc<StepDef>, at: Option<&FileSpan>) -> NodeKind {
         let name = def.name().unwrap_or_default().to_owned();
         let here = at.cloned();
         if let Some(first) = self.placed.get(&def.id).cloned() {
@@ -452,7 +371,7 @@ impl Lowering<'_, '_> {
                 diagnostic = diagnostic.label(&first, "first use");
             }
             self.problems.push(diagnostic);
-            return self.push(parent, NodeKind::Sequence(Vec::new()));
+            return NodeKind::Sequence(Vec::new());
         }
         self.placed.insert(def.id, here);
         let mut step = def.step.clone();
@@ -481,21 +400,21 @@ impl Lowering<'_, '_> {
                 Err(error) => self.bad_expression(&error, &condition.0, &def.site, Some("where")),
             }
         }
-        if let Some(named) = &def.extras.cached {
-            step.cache = Some(self.cache(&mut step, named, &def.site));
+        if let Some(named) = &def.cached {
+            step.cache = Some(self.cache(&step, named, &def.site));
         }
         self.scope.add(&name);
-        self.push(parent, NodeKind::Step(Box::new(step)))
+        NodeKind::Step(Box::new(step))
     }
 
     /// Returns the files of a step with the digests of their contents: the named ones, and those in its texts.
-    fn cache(&mut self, step: &mut Step, named: &BTreeSet<PathBuf>, site: &CallSite) -> Cache {
-        let texts: Vec<String> = templates(step).into_iter().map(|it| it.clone()).collect();
+    fn cache(&mut self, step: &Step, named: &BTreeSet<PathBuf>, site: &CallSite) -> Cache {
+        let texts = step.templates();
         let mut files = BTreeMap::new();
         let session = self.session;
         for path in session.bundle.borrow().iter() {
             let name = path.to_string_lossy().into_owned();
-            if !named.contains(path) && !texts.iter().any(|text| text.contains(&name)) {
+            if !named.contains(path) && !texts.iter().any(|(_, text)| text.0.contains(&name)) {
                 continue;
             }
             match session.files.bytes(path, MAX_CACHED_BYTES) {
@@ -518,14 +437,13 @@ impl Lowering<'_, '_> {
         })
     }
 
-    /// Checks an expression of a flow function.
-    fn expression(&mut self, text: &str, site: &CallSite, argument: &str) -> Expression {
-        let expression = Expression(self.fill(text));
+    /// Fills in the names in an expression of a flow function, and checks it.
+    fn expression(&mut self, expression: &mut Expression, site: &CallSite, argument: &str) {
+        expression.0 = self.fill(&expression.0);
         match expression.references() {
             Ok(references) => self.check(&references, None, site),
             Err(error) => self.bad_expression(&error, &expression.0, site, Some(argument)),
         }
-        expression
     }
 
     fn check(&mut self, references: &[Reference], user: Option<&str>, site: &CallSite) {

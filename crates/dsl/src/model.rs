@@ -4,9 +4,8 @@
 //! [`placeholder`] instead of the name. [`fill`] replaces the placeholders.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use meson_core::definition::{Command, ParamType, Step, StepKind};
 use serde_json::Value;
@@ -22,16 +21,8 @@ pub(crate) struct StepDef {
     pub(crate) site: CallSite,
     /// From the argument `name`, or from the first variable that the step is assigned to.
     pub(crate) name: OnceLock<String>,
-    pub(crate) extras: Extras,
-}
-
-/// What the compiler does for a step apart from its definition.
-#[derive(Debug, Default)]
-pub(crate) struct Extras {
     /// The files that a step with `cache = True` names. `None`: its result is not reused.
     pub(crate) cached: Option<BTreeSet<PathBuf>>,
-    /// The step that installs its packages, or for such a step the one that finds the interpreter. It runs before the flow.
-    pub(crate) environment: Option<Arc<StepDef>>,
 }
 
 impl StepDef {
@@ -39,16 +30,6 @@ impl StepDef {
     pub(crate) fn name(&self) -> Option<&str> {
         let own = self.name.get().map(String::as_str);
         own.or_else(|| self.site.function())
-    }
-
-    /// Returns the names of outputs and artifacts.
-    pub(crate) fn outputs(&self) -> impl Iterator<Item = &str> {
-        let produced = self
-            .step
-            .produces
-            .iter()
-            .map(|produces| produces.name.as_str());
-        self.step.outputs.iter().map(String::as_str).chain(produced)
     }
 }
 
@@ -60,26 +41,6 @@ pub(crate) struct ParamDef {
     pub(crate) default: Option<Value>,
     pub(crate) doc: String,
     pub(crate) site: CallSite,
-}
-
-/// `step.output`.
-#[derive(Debug, Clone)]
-pub(crate) struct OutputReference {
-    pub(crate) step: Arc<StepDef>,
-    pub(crate) output: String,
-}
-
-impl OutputReference {
-    /// Returns the reference as a CEL expression. The placeholder also identifies a step whose name is not unique.
-    pub(crate) fn expression(&self) -> String {
-        format!("{}.{}", placeholder("step", self.step.id), self.output)
-    }
-}
-
-impl fmt::Display for OutputReference {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "${{{{ {} }}}}", self.expression())
-    }
 }
 
 impl ParamDef {

@@ -13,18 +13,18 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use meson_core::definition::{Carried, Items, Join};
+use meson_core::complete::edges::{Part, Use, with_uses};
+use meson_core::definition::{Join, NodeKind};
 use meson_core::expression::{Expression, Reference};
 
 use crate::diagnostic::Diagnostic;
-use crate::edges::{Part, Use, with_uses};
 use crate::fault::{Fault, Focus};
-use crate::flow::{Chain, Child, Flow, FlowKind, WorkflowDef};
+use crate::flow::{Chain, Child, Flow, FlowKind, Function, WorkflowDef};
 use crate::locate::into_diagnostic;
 use crate::model::{StepDef, placeholder_id};
 use crate::scope::step_name;
 use crate::session::Session;
-use crate::shape::{Shape, collect_steps, shape};
+use crate::shape::{Shape, shape};
 use crate::source::CallSite;
 
 /// Number of items of a cycle that its error names.
@@ -34,17 +34,9 @@ const NAMED: usize = 8;
 struct Block {
     /// The block and the item that contain it.
     around: Option<(usize, usize)>,
-    repeated: Repeated,
     items: Vec<Item>,
     /// The order of the items.
     tree: Part,
-}
-
-/// Whether a block can run several times, and which variables it then has.
-enum Repeated {
-    No,
-    ForEach(Vec<String>),
-    Repeat(Vec<String>),
 }
 
 /// A step, or a flow function with its blocks.
@@ -92,10 +84,7 @@ pub(crate) fn order(
     session: &Session<'_>,
     workflow: &WorkflowDef,
 ) -> Result<Child, Vec<Diagnostic>> {
-    let root = Child {
-        flow: Arc::clone(&workflow.flow),
-        at: None,
-    };
+    let root = Child::from(Arc::clone(&workflow.flow));
     let mut ordering = Ordering {
         session,
         defined: defined(session, &workflow.file),
@@ -105,7 +94,7 @@ pub(crate) fn order(
         loop_variables: HashSet::new(),
         reads: Vec::new(),
     };
-    ordering.block(&root, None, Repeated::No);
+    ordering.block(&root, None);
     let mut is_changed = ordering.add_missing();
     let mut problems = Vec::new();
     for (block, uses) in ordering.uses() {
@@ -130,16 +119,10 @@ fn defined(session: &Session<'_>, file: &Path) -> HashMap<String, Option<u32>> {
 }
 
 impl Ordering<'_, '_> {
-    fn block(
-        &mut self,
-        child: &Child,
-        around: Option<(usize, usize)>,
-        repeated: Repeated,
-    ) -> usize {
+    fn block(&mut self, child: &Child, around: Option<(usize, usize)>) -> usize {
         let block = self.blocks.len();
         self.blocks.push(Block {
             around,
-            repeated,
             items: Vec::new(),
             tree: Part::Sequence(Vec::new()),
         });
@@ -171,61 +154,28 @@ impl Ordering<'_, '_> {
             child,
             blocks: Vec::new(),
         });
-        let around = Some((block, item));
-        let blocks = match &flow.kind {
-            FlowKind::Step(step) => {
-                self.places.entry(step.id).or_insert((block, item));
-                if let Some(name) = step.name() {
-                    self.names.entry(name.to_owned()).or_insert(step.id);
-                }
-                self.read(
-                    step.step.references(),
-                    block,
-                    Some(item),
-                    Some(step),
-                    &step.site,
-                );
-                Vec::new()
+        if let FlowKind::Step(step) = &flow.kind {
+            self.places.entry(step.id).or_insert((block, item));
+            if let Some(name) = step.name() {
+                self.names.entry(name.to_owned()).or_insert(step.id);
             }
-            FlowKind::ForEach {
-                over, body, site, ..
-            } => {
-                let names = over.iter().map(|(name, _)| name.clone());
-                self.loop_variables.extend(names);
-                self.read(own_reads(&flow.kind), block, Some(item), None, site);
-                vec![self.block(body, around, Repeated::by(&flow.kind))]
-            }
-            FlowKind::Repeat {
-                body, site, carry, ..
-            } => {
-                let names = carry.iter().map(|it| it.name.clone());
-                self.loop_variables.extend(names);
-                self.read(first_reads(&flow.kind), block, Some(item), None, site);
-                let body = self.block(body, around, Repeated::by(&flow.kind));
-                self.read(own_reads(&flow.kind), body, None, None, site);
-                vec![body]
-            }
-            FlowKind::When {
-                then,
-                otherwise,
-                site,
-                ..
-            } => {
-                self.read(own_reads(&flow.kind), block, Some(item), None, site);
-                let branches = std::iter::once(then).chain(otherwise);
-                branches
-                    .map(|branch| self.block(branch, around, Repeated::No))
-                    .collect()
-            }
-            FlowKind::Parallel(branches, _) => {
-                let branches = branches.items();
-                let branches = branches.iter();
-                branches
-                    .map(|branch| self.block(branch, around, Repeated::No))
-                    .collect()
-            }
-            FlowKind::Empty | FlowKind::Sequence(_) | FlowKind::Graph(..) => Vec::new(),
-        };
+            let references = step.step.references();
+            self.read(references, block, Some(item), Some(step), &step.site);
+        }
+        if let FlowKind::Function(Function { node, site, .. }) = &flow.kind {
+            let names = node.variables().into_iter().map(str::to_owned);
+            self.loop_variables.extend(names);
+            let references = reads_of(node.expressions_before());
+            self.read(references, block, Some(item), None, site);
+        }
+        let mut blocks = Vec::new();
+        for part in flow.parts() {
+            blocks.push(self.block(&part, Some((block, item))));
+        }
+        if let FlowKind::Function(Function { node, site, .. }) = &flow.kind {
+            let references = reads_of(node.expressions_after());
+            self.read(references, blocks[0], None, None, site);
+        }
         self.blocks[block].items[item].blocks = blocks;
         Part::Item(item)
     }
@@ -321,32 +271,20 @@ impl Ordering<'_, '_> {
         let steps = self.session.steps.borrow();
         let step = steps.iter().find(|step| step.id == id)?;
         let flows = self.session.flows.borrow();
-        let mut around = flows.iter().filter_map(|flow| {
-            let child = Child {
-                flow: Arc::clone(flow),
-                at: None,
-            };
-            let mut steps = Vec::new();
-            collect_steps(&child, &mut steps);
+        let mut around = flows.iter().filter(|flow| {
+            let steps = flow.steps();
             let is_free = |step: &Arc<StepDef>| !self.places.contains_key(&step.id);
-            (steps.iter().any(|step| step.id == id) && steps.iter().all(is_free)).then_some(child)
+            steps.iter().any(|step| step.id == id) && steps.iter().all(is_free)
         });
-        let child = match (around.next(), around.next()) {
-            (None, _) => Child {
-                flow: Flow::step(Arc::clone(step)),
-                at: None,
-            },
-            (Some(child), None) => child,
+        let flow = match (around.next(), around.next()) {
+            (None, _) => Flow::step(Arc::clone(step)),
+            (Some(flow), None) => Arc::clone(flow),
             (Some(_), Some(_)) => return None,
         };
-        let mut steps = Vec::new();
-        collect_steps(&child, &mut steps);
-        let mut reads = Vec::new();
-        all_reads(&child, &mut reads);
         Some(Missing {
-            child,
-            steps: steps.iter().map(|step| step.id).collect(),
-            reads,
+            steps: flow.steps().iter().map(|step| step.id).collect(),
+            reads: all_reads(&flow),
+            child: Child::from(flow),
             users: None,
             block: 0,
         })
@@ -381,9 +319,9 @@ impl Ordering<'_, '_> {
             for (id, sources) in sources {
                 let found = &missing[id];
                 let path = self.path(found.users.unwrap_or(0));
-                let defines = |read: &Reference| {
-                    path.iter()
-                        .rposition(|block| self.blocks[*block].repeated.defines(read))
+                let defining = |read: &Reference| {
+                    let mut loops = path.iter().map(|block| self.loop_of(*block));
+                    loops.rposition(|it| it.is_some_and(|node| defines(node, read)))
                 };
                 let places = found.reads.iter().filter_map(|read| self.find(read));
                 let places = places.filter_map(|step| Some(self.places.get(&step)?.0));
@@ -393,16 +331,24 @@ impl Ordering<'_, '_> {
                     let pairs = path.iter().zip(&other);
                     pairs.take_while(|(a, b)| a == b).count() - 1
                 });
-                let first = found.reads.iter().filter_map(defines).chain(shared).max();
+                let first = found.reads.iter().filter_map(defining).chain(shared).max();
                 let first = first.unwrap_or(0);
                 let inner = path[first + 1..].iter();
-                let inner =
-                    inner.take_while(|it| matches!(self.blocks[**it].repeated, Repeated::No));
+                let inner = inner.take_while(|it| self.loop_of(**it).is_none());
                 let block = inner.last().copied().unwrap_or(path[first]);
                 if let Some(found) = missing.get_mut(id) {
                     is_changed |= std::mem::replace(&mut found.block, block) != block;
                 }
             }
+        }
+    }
+
+    /// Returns the loop whose body is this block. `None`: it is the whole flow, or a branch.
+    fn loop_of(&self, block: usize) -> Option<&NodeKind> {
+        let (outer, item) = self.blocks[block].around?;
+        match &self.blocks[outer].items[item].child.flow.kind {
+            FlowKind::Function(it) if it.node.is_loop() => Some(&it.node),
+            _ => None,
         }
     }
 
@@ -459,7 +405,7 @@ impl Ordering<'_, '_> {
     /// Changes the order of a block if an item would run before its sources. Returns whether it has changed.
     fn add_edges(&mut self, block: usize, uses: Vec<Use>, problems: &mut Vec<Diagnostic>) -> bool {
         let Block { items, tree, .. } = &self.blocks[block];
-        let is_cleanup = |item: usize| matches!(&items[item].child.flow.kind, FlowKind::Step(step) if step.step.cleanup);
+        let is_cleanup = |item: usize| items[item].child.flow.is_cleanup();
         match with_uses(tree, uses, &is_cleanup) {
             Ok(new) if new == *tree => false,
             Ok(new) => {
@@ -508,21 +454,11 @@ impl Ordering<'_, '_> {
     }
 
     fn build_item(&self, item: &Item) -> Child {
-        let mut blocks = item.blocks.iter().map(|block| self.build(*block));
+        let parts: Vec<Child> = item.blocks.iter().map(|block| self.build(*block)).collect();
         let mut kind = item.child.flow.kind.clone();
         match &mut kind {
-            FlowKind::ForEach { body, .. } | FlowKind::Repeat { body, .. } => {
-                *body = blocks.next().unwrap_or_else(|| body.clone());
-            }
-            FlowKind::When {
-                then, otherwise, ..
-            } => {
-                *then = blocks.next().unwrap_or_else(|| then.clone());
-                *otherwise = blocks.next();
-            }
-            FlowKind::Parallel(branches, _) => {
-                *branches = Chain::from(blocks.collect::<Vec<_>>());
-            }
+            FlowKind::Function(function) => function.parts = parts,
+            FlowKind::Parallel(branches, _) => *branches = Chain::from(parts),
             FlowKind::Empty | FlowKind::Step(_) | FlowKind::Sequence(_) | FlowKind::Graph(..) => {}
         }
         Child {
@@ -534,44 +470,21 @@ impl Ordering<'_, '_> {
 
 impl Item {
     fn name(&self) -> String {
-        let mut steps = Vec::new();
-        collect_steps(&self.child, &mut steps);
+        let steps = self.child.flow.steps();
         let first = steps.first().and_then(|it| it.name()).unwrap_or_default();
-        match self.child.flow.kind {
+        match &self.child.flow.kind {
             FlowKind::Step(_) => format!("`{first}`"),
-            FlowKind::ForEach { .. } | FlowKind::Repeat { .. } => {
-                format!("the loop with `{first}`")
-            }
+            FlowKind::Function(it) if it.node.is_loop() => format!("the loop with `{first}`"),
             _ => format!("the branches with `{first}`"),
         }
     }
 }
 
-impl Repeated {
-    /// Returns how a flow function repeats its body.
-    fn by(kind: &FlowKind) -> Self {
-        match kind {
-            FlowKind::ForEach { over, .. } => {
-                Self::ForEach(over.iter().map(|(name, _)| name.clone()).collect())
-            }
-            FlowKind::Repeat { carry, .. } => {
-                Self::Repeat(carry.iter().map(|it| it.name.clone()).collect())
-            }
-            _ => Self::No,
-        }
-    }
-
-    /// Returns whether a reference means a variable of the loop.
-    fn defines(&self, reference: &Reference) -> bool {
-        match self {
-            Self::No => false,
-            Self::ForEach(names) => names.contains(&reference.root),
-            Self::Repeat(names) => {
-                names.contains(&reference.root)
-                    || (reference.root == "round" && reference.path.is_empty())
-            }
-        }
-    }
+/// Returns whether a reference means a variable of a loop.
+fn defines(node: &NodeKind, reference: &Reference) -> bool {
+    let is_round = reference.root == "round" && reference.path.is_empty();
+    node.variables().contains(&reference.root.as_str())
+        || (is_round && matches!(node, NodeKind::Repeat { .. }))
 }
 
 fn flow(tree: &Part, items: &[Child]) -> Child {
@@ -582,62 +495,27 @@ fn flow(tree: &Part, items: &[Child]) -> Child {
         Part::Parallel(parts) => FlowKind::Parallel(Chain::from(all(parts)), Join::All),
         Part::Graph(parts, after) => FlowKind::Graph(Chain::from(all(parts)), after.clone()),
     };
-    Child {
-        flow: Flow::inferred(kind),
-        at: None,
-    }
+    Child::from(Flow::inferred(kind))
 }
 
-/// Returns what the expressions of a flow function read.
-fn own_reads(kind: &FlowKind) -> Vec<Reference> {
-    let read = |text: &str| Expression(text.to_owned()).references().unwrap_or_default();
-    match kind {
-        FlowKind::When { cond, .. } => read(cond),
-        FlowKind::Repeat { until, carry, .. } => {
-            let texts = carry.iter().map(|it| &it.next.0).chain([until]);
-            texts.flat_map(|text| read(text)).collect()
-        }
-        FlowKind::ForEach { over, .. } => over
-            .iter()
-            .flat_map(|(_, items)| match items {
-                Items::Computed(expression) => read(&expression.0),
-                Items::Literal(_) => Vec::new(),
-            })
-            .collect(),
-        _ => Vec::new(),
-    }
+/// Returns what expressions read. Those that cannot be parsed are left out.
+fn reads_of(expressions: Vec<&Expression>) -> Vec<Reference> {
+    let references = expressions.into_iter().flat_map(Expression::references);
+    references.flatten().collect()
 }
 
-/// Returns what a `repeat` reads before its first round.
-fn first_reads(kind: &FlowKind) -> Vec<Reference> {
-    let FlowKind::Repeat { carry, .. } = kind else {
-        return Vec::new();
-    };
-    let read = |carried: &Carried| carried.first.references().unwrap_or_default();
-    carry.iter().flat_map(read).collect()
-}
-
-/// Adds what all expressions of a flow read, except for the variables of its own loops.
-fn all_reads(child: &Child, found: &mut Vec<Reference>) {
-    found.extend(own_reads(&child.flow.kind));
-    found.extend(first_reads(&child.flow.kind));
-    match &child.flow.kind {
-        FlowKind::Empty => {}
-        FlowKind::Step(step) => found.extend(step.step.references()),
-        FlowKind::Sequence(parts) | FlowKind::Parallel(parts, _) | FlowKind::Graph(parts, _) => {
-            parts.items().iter().for_each(|part| all_reads(part, found));
+/// Returns what all expressions of a flow read, except for the variables of its own loops.
+fn all_reads(flow: &Flow) -> Vec<Reference> {
+    let parts = flow.parts();
+    let inner = parts.iter().flat_map(|part| all_reads(&part.flow));
+    match &flow.kind {
+        FlowKind::Step(step) => step.step.references(),
+        FlowKind::Function(Function { node, .. }) => {
+            let mut found = reads_of(node.expressions_after());
+            found.extend(reads_of(node.expressions_before()));
+            found.extend(inner.filter(|read| !defines(node, read)));
+            found
         }
-        FlowKind::ForEach { body, .. } | FlowKind::Repeat { body, .. } => {
-            let mut inner = Vec::new();
-            all_reads(body, &mut inner);
-            let repeated = Repeated::by(&child.flow.kind);
-            found.extend(inner.into_iter().filter(|read| !repeated.defines(read)));
-        }
-        FlowKind::When {
-            then, otherwise, ..
-        } => {
-            let branches = std::iter::once(then).chain(otherwise);
-            branches.for_each(|branch| all_reads(branch, found));
-        }
+        _ => inner.collect(),
     }
 }

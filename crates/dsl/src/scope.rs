@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use meson_core::expression::Reference;
+use meson_core::validate::RUN_FIELDS;
 
 use crate::fault::{Fault, Focus, unknown_output};
 use crate::model::StepDef;
@@ -124,12 +125,12 @@ impl Scope {
         }
         if root == "run" {
             return match field {
-                None | Some("id" | "workflow" | "scheduled_at") => Ok(()),
-                Some(_) => Err(fault(
+                Some(field) if !RUN_FIELDS.contains(&field) => Err(fault(
                     "unknown-reference",
-                    format!("`run` has no field `{}`", field.unwrap_or_default()),
+                    format!("`run` has no field `{field}`"),
                 )
-                .help("its fields are run.id, run.workflow and run.scheduled_at")),
+                .help("its fields are run.id, run.workflow, run.scheduled_at and run.day")),
+                _ => Ok(()),
             };
         }
         if root == "round" && path.is_empty() {
@@ -187,10 +188,9 @@ impl Scope {
             }));
         }
         match field {
-            Some(output) if !step.outputs().any(|known| known == output) => {
-                let outputs: Vec<String> = step.outputs().map(str::to_owned).collect();
+            Some(output) if !step.step.output_names().any(|known| known == output) => {
                 let needle = format!("{root}.{output}");
-                Err(unknown_output(root, output, &outputs).on(Focus::Text(needle)))
+                Err(unknown_output(root, output, Some(&step.step)).on(Focus::Text(needle)))
             }
             _ => Ok(()),
         }

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use meson_core::definition::Step;
 use starlark::any::ProvidesStaticType;
 use starlark::codemap::{CodeMap, FileSpan, Span};
 use starlark::environment::{FrozenModule, Globals};
@@ -39,8 +38,6 @@ pub(crate) struct Session<'a> {
     pub(crate) named: RefCell<BTreeSet<PathBuf>>,
     /// The files in the arguments `files`.
     pub(crate) listed: RefCell<BTreeSet<PathBuf>>,
-    /// Steps that prepare the packages of other steps, by a digest of what they do.
-    pub(crate) environments: RefCell<BTreeMap<String, Arc<StepDef>>>,
     pub(crate) steps: RefCell<Vec<Arc<StepDef>>>,
     /// The loops and conditions that are not inside of others.
     pub(crate) flows: RefCell<Vec<Arc<Flow>>>,
@@ -52,7 +49,7 @@ pub(crate) struct Session<'a> {
 #[derive(Clone)]
 pub(crate) struct LoadedFile {
     pub(crate) module: FrozenModule,
-    pub(crate) workflows: Vec<Arc<WorkflowDef>>,
+    pub(crate) workflow: Option<Arc<WorkflowDef>>,
 }
 
 impl<'a> Session<'a> {
@@ -67,7 +64,6 @@ impl<'a> Session<'a> {
             bundle: RefCell::default(),
             named: RefCell::default(),
             listed: RefCell::default(),
-            environments: RefCell::default(),
             steps: RefCell::default(),
             flows: RefCell::default(),
             params: RefCell::default(),
@@ -135,13 +131,6 @@ impl<'a> Session<'a> {
             .cloned()
     }
 
-    /// Returns whether the compiler added this step for the packages of others.
-    pub(crate) fn installs_packages(&self, step: &Step) -> bool {
-        let environments = self.environments.borrow();
-        let mut names = environments.values().filter_map(|it| it.name.get());
-        names.any(|name| *name == step.name)
-    }
-
     /// Returns the names that `file` can use, its own first.
     pub(crate) fn names(&self, file: &str) -> Vec<String> {
         let mut names = self
@@ -166,8 +155,8 @@ impl<'a> Session<'a> {
 pub(crate) struct Context<'a> {
     pub(crate) session: &'a Session<'a>,
     pub(crate) file: PathBuf,
-    /// The results of its `workflow(...)` calls.
-    pub(crate) workflows: RefCell<Vec<Arc<WorkflowDef>>>,
+    /// The result of its `workflow(...)` call.
+    pub(crate) workflow: RefCell<Option<Arc<WorkflowDef>>>,
 }
 
 impl<'a> Context<'a> {

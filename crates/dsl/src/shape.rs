@@ -1,12 +1,9 @@
-//! Normalizes flows, so that operators and functions give the same definition, and lists the parts of flows and steps.
-
-use std::sync::Arc;
+//! Normalizes flows, so that operators and functions give the same definition, and lists the templates of steps.
 
 use meson_core::definition::{Command, Join, Step, StepKind};
 use meson_core::expression::Template;
 
 use crate::flow::{Child, FlowKind, is_cleanup_scope};
-use crate::model::StepDef;
 
 /// A part of a flow in normal form. A sequence does not directly contain a sequence without a cleanup step, nor `|` another
 /// `|`. Both have at least two elements. `start` and `end` are removed.
@@ -64,40 +61,22 @@ pub(crate) fn shape(child: &Child) -> Shape {
     }
 }
 
-/// Adds every step of the flow to `steps`. A step that is used twice is added twice.
-pub(crate) fn collect_steps(child: &Child, steps: &mut Vec<Arc<StepDef>>) {
-    match &child.flow.kind {
-        FlowKind::Empty => {}
-        FlowKind::Step(step) => steps.push(Arc::clone(step)),
-        FlowKind::Sequence(chain) | FlowKind::Parallel(chain, _) | FlowKind::Graph(chain, _) => {
-            chain
-                .items()
-                .iter()
-                .for_each(|item| collect_steps(item, steps));
-        }
-        FlowKind::ForEach { body, .. } | FlowKind::Repeat { body, .. } => {
-            collect_steps(body, steps)
-        }
-        FlowKind::When {
-            then, otherwise, ..
-        } => {
-            collect_steps(then, steps);
-            otherwise
-                .iter()
-                .for_each(|otherwise| collect_steps(otherwise, steps));
-        }
-    }
-}
-
 /// Returns all strings of a step that are evaluated when it starts.
 pub(crate) fn templates(step: &mut Step) -> Vec<&mut String> {
     let mut all: Vec<&mut Template> = Vec::new();
     match &mut step.kind {
         StepKind::Noop
         | StepKind::Builtin(_)
-        | StepKind::Command(Command::Batches(_) | Command::Passing) => {}
+        | StepKind::Command(
+            Command::Batches(_)
+            | Command::Passing(_)
+            | Command::External { .. }
+            | Command::Script(_)
+            | Command::Install(_),
+        ) => {}
         StepKind::Command(Command::Shell(text)) => all.push(text),
-        StepKind::Command(Command::Argv(argv) | Command::Function(argv)) => all.extend(argv),
+        StepKind::Command(Command::Argv(argv) | Command::Hive(argv)) => all.extend(argv),
+        StepKind::Command(Command::Function(function)) => all.push(&mut function.target),
         StepKind::Docker {
             image,
             args,

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use starlark::codemap::{CodeMap, FileSpan, Pos, Span};
-use starlark::eval::Evaluator;
 use starlark::syntax::ast::{AssignOp, AstExpr, AstLiteral, AstStmt, BinOp, Expr, Stmt};
 use starlark::syntax::{AstModule, Dialect, DialectTypes};
 use starlark_syntax::frame::Frame;
@@ -293,11 +292,6 @@ fn doc(stmt: &AstStmt) -> String {
 pub(crate) struct CallSite(pub(crate) Arc<[FileSpan]>, pub(crate) Option<Arc<str>>);
 
 impl CallSite {
-    /// Returns the place where the running function was called.
-    pub(crate) fn capture(eval: &Evaluator<'_, '_, '_>) -> Self {
-        Self::from_stack(&eval.call_stack())
-    }
-
     pub(crate) fn from_stack(stack: &starlark::eval::CallStack) -> Self {
         let frames = &stack.frames;
         let is_call = |frame: &Frame| frame.location.as_ref().is_some_and(|it| !is_internal(it));
@@ -360,8 +354,9 @@ pub(crate) fn find_in(span: &FileSpan, needle: &str) -> Option<FileSpan> {
         .find(evaluated)
         .or_else(|| found.first().copied())?;
     let begin = span.span.begin().get() + at as u32;
-    Some(FileSpan {
-        file: span.file.clone(),
-        span: Span::new(Pos::new(begin), Pos::new(begin + needle.len() as u32)),
-    })
+    let end = begin + needle.len() as u32;
+    Some(
+        span.file
+            .file_span(Span::new(Pos::new(begin), Pos::new(end))),
+    )
 }

@@ -4,7 +4,7 @@ use starlark::codemap::FileSpan;
 use starlark::{Error, ErrorKind};
 
 use crate::diagnostic::Diagnostic;
-use crate::fault::{Fault, Focus, out_of_memory, unknown_keyword, unknown_output};
+use crate::fault::{Fault, Focus, missing_keyword, out_of_memory, unknown_keyword, unknown_output};
 use crate::locate::into_diagnostic;
 use crate::session::Session;
 use crate::signatures;
@@ -22,22 +22,16 @@ pub(crate) fn diagnose(session: &Session<'_>, last: FileSpan, error: &Error) -> 
         ErrorKind::Other(inner) | ErrorKind::Native(inner) => inner.downcast_ref::<Fault>(),
         _ => None,
     };
-    if let Some(fault) = raised {
-        if !fault.nested.is_empty() {
-            return fault.nested.clone();
-        }
-        let mut fault = fault.clone();
-        // An operator like `==` has a place inside of the call.
-        if let (Focus::Call, Some(place)) = (&fault.focus, place) {
-            fault.focus = Focus::Place(place);
-        }
-        return vec![into_diagnostic(fault, session, &site)];
-    }
-    let mut fault = translate(session, error, &site, place.as_ref());
+    let mut fault = match raised {
+        Some(fault) if !fault.nested.is_empty() => return fault.nested.clone(),
+        Some(fault) => fault.clone(),
+        None => translate(session, error, &site, place.as_ref()),
+    };
+    // An operator like `==` has a place inside of the call.
     if let (Focus::Call, Some(place)) = (&fault.focus, place) {
         fault.focus = Focus::Place(place);
     }
-    if site.place().is_none() && !matches!(fault.focus, Focus::Place(_)) {
+    if raised.is_none() && site.place().is_none() && !matches!(fault.focus, Focus::Place(_)) {
         fault.focus = Focus::Place(last);
     }
     vec![into_diagnostic(fault, session, &site)]
@@ -190,11 +184,7 @@ fn missing_argument(session: &Session<'_>, text: &str, site: &CallSite) -> Fault
     if let Some(typed) = misspelled {
         return unknown_keyword(function, &typed, &[name]);
     }
-    Fault::new(
-        "arguments",
-        format!("{function}() needs the argument `{name}`"),
-    )
-    .help(format!("add {name} = …"))
+    missing_keyword(function, name)
 }
 
 fn no_attribute(
@@ -229,14 +219,11 @@ fn no_attribute(
         return focus(fault.maybe_help(help));
     }
     let step = owner.as_deref().and_then(|owner| session.step_named(owner));
-    let outputs: Vec<String> = step
-        .iter()
-        .flat_map(|step| step.outputs().map(str::to_owned).collect::<Vec<_>>())
-        .collect();
+    let name = owner.as_deref().unwrap_or("the step");
     focus(unknown_output(
-        owner.as_deref().unwrap_or("the step"),
+        name,
         attribute,
-        &outputs,
+        step.as_ref().map(|it| &it.step),
     ))
 }
 

@@ -26,7 +26,7 @@ use starlark::values::{
 
 use crate::fault::Fault;
 use crate::flow::{Child, Flow, WorkflowDef};
-use crate::model::{OutputReference, ParamDef, StepDef};
+use crate::model::{ParamDef, StepDef, placeholder};
 
 macro_rules! value {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
@@ -42,8 +42,8 @@ value! {
     StepValue(Arc<StepDef>)
 }
 value! {
-    /// `step.output`.
-    ReferenceValue(OutputReference)
+    /// `step.output`, as a CEL expression. Its placeholder also identifies a step whose name is not unique.
+    ReferenceValue(String)
 }
 value! {
     /// The result of `param(…)`.
@@ -102,7 +102,7 @@ impl Display for StepValue {
 
 impl Display for ReferenceValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        write!(f, "${{{{ {} }}}}", self.0)
     }
 }
 
@@ -179,20 +179,14 @@ impl Display for FlowValue {
 
 impl Display for WorkflowValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "<workflow {}>", self.0.name)
+        write!(f, "<workflow {}>", self.0.definition.name)
     }
 }
 
 /// `flow >>= step`. The places of both sides are unknown.
 fn then<'v>(left: Arc<Flow>, right: Value<'v>, heap: Heap<'v>) -> starlark::Result<Value<'v>> {
     let right = child(right, None)?;
-    Ok(heap.alloc(FlowValue(Flow::then(
-        &Child {
-            flow: left,
-            at: None,
-        },
-        &right,
-    )?)))
+    Ok(heap.alloc(FlowValue(Flow::then(&Child::from(left), &right)?)))
 }
 
 fn in_parallel<'v>(
@@ -201,32 +195,24 @@ fn in_parallel<'v>(
     heap: Heap<'v>,
 ) -> starlark::Result<Value<'v>> {
     let right = child(right, None)?;
-    Ok(heap.alloc(FlowValue(Flow::in_parallel(
-        &Child {
-            flow: left,
-            at: None,
-        },
-        &right,
-    )?)))
+    Ok(heap.alloc(FlowValue(Flow::in_parallel(&Child::from(left), &right)?)))
 }
 
 #[starlark_value(type = "step")]
 impl<'v> StarlarkValue<'v> for StepValue {
     fn get_attr(&self, attribute: &str, heap: Heap<'v>) -> Option<Value<'v>> {
-        self.0.outputs().any(|output| output == attribute).then(|| {
-            heap.alloc(ReferenceValue(OutputReference {
-                step: Arc::clone(&self.0),
-                output: attribute.to_owned(),
-            }))
+        self.has_attr(attribute, heap).then(|| {
+            let step = placeholder("step", self.0.id);
+            heap.alloc(ReferenceValue(format!("{step}.{attribute}")))
         })
     }
 
     fn has_attr(&self, attribute: &str, _heap: Heap<'v>) -> bool {
-        self.0.outputs().any(|output| output == attribute)
+        self.0.step.output_names().any(|output| output == attribute)
     }
 
     fn dir_attr(&self) -> Vec<String> {
-        self.0.outputs().map(str::to_owned).collect()
+        self.0.step.output_names().map(str::to_owned).collect()
     }
 
     fn export_as(

@@ -19,7 +19,6 @@ use std::path::Path;
 use meson_core::definition::{
     Batching, Command, Definition, Graph, Items, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind,
 };
-use meson_core::expression::Template;
 use meson_core::ids::NodeId;
 use meson_core::resources::Resources;
 use meson_core::sizing::suggested_mem;
@@ -32,7 +31,6 @@ use crate::locate::locate;
 use crate::lower::Lowered;
 use crate::scope::step_name;
 use crate::session::Session;
-use crate::shape::templates;
 use crate::source::CallSite;
 
 /// Words in the name, title, image or script of a step that publishes a model.
@@ -128,10 +126,7 @@ fn unused_steps(session: &Session<'_>, entry: &Path, lowered: &Lowered, found: &
                 format!("add it with … >> {name}, or delete it"),
             ),
             None => (
-                format!(
-                    "this {} step is not part of the flow",
-                    step.step.function_name()
-                ),
+                format!("this {} step is not part of the flow", step.step.label()),
                 "assign it to a variable and add it to the flow, or delete it".to_owned(),
             ),
         };
@@ -178,7 +173,7 @@ fn unstated_resources(session: &Session<'_>, lowered: &Lowered, found: &mut Vec<
     let is_example =
         |step: &&Step| step.resources.stated && !step.name.starts_with(PYTHON_ENVIRONMENT);
     for step in steps.iter().copied().filter(is_example) {
-        let entry = largest.entry(step.function_name()).or_insert(step);
+        let entry = largest.entry(step.label()).or_insert(step);
         if size(step) > size(entry) {
             *entry = step;
         }
@@ -188,7 +183,7 @@ fn unstated_resources(session: &Session<'_>, lowered: &Lowered, found: &mut Vec<
         let Some(site) = lowered.sites.get(&step.name) else {
             continue;
         };
-        let (name, kind) = (&step.name, step.function_name());
+        let (name, kind) = (&step.name, step.label());
         let peak = session
             .options
             .history
@@ -273,10 +268,9 @@ fn labels(step: &Step) -> Vec<&str> {
 
 /// Returns the names of the steps whose outputs a step uses.
 fn sources(step: &Step) -> BTreeSet<String> {
-    let mut step = step.clone();
     let mut roots = BTreeSet::new();
-    for text in templates(&mut step) {
-        let references = Template(text.clone()).references().unwrap_or_default();
+    for (_, template) in step.templates() {
+        let references = template.references().unwrap_or_default();
         roots.extend(references.iter().filter_map(step_name).map(str::to_owned));
     }
     roots
@@ -390,7 +384,7 @@ fn unvalidated_models(session: &Session<'_>, lowered: &Lowered, found: &mut Vec<
         };
         let (mut before, protected) = flow.before(id);
         // Packages are no model.
-        before.retain(|step| !session.installs_packages(step));
+        before.retain(|step| step.program() != meson_core::definition::Program::Install);
         let model = before
             .iter()
             .rev()

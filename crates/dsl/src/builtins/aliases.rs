@@ -15,7 +15,6 @@ use starlark::values::tuple::UnpackTuple;
 use super::gates::step;
 use crate::arguments::Arguments;
 use crate::fault::Fault;
-use crate::signatures::{ALIAS, PROMOTE};
 use crate::values::StepValue;
 
 fn alias_step(
@@ -24,8 +23,7 @@ fn alias_step(
     input: Option<Template>,
     eval: &Evaluator<'_, '_, '_>,
 ) -> Result<StepValue, Fault> {
-    args.required("alias")?;
-    let alias = args.string("alias")?.unwrap_or_default();
+    let alias = args.required_string("alias")?;
     if split(&alias).is_none() {
         return Err(Fault::new("name", format!("{alias:?} is not an alias"))
             .help(REMEDY)
@@ -45,7 +43,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("alias", ALIAS, &positional.items, named, 1)?;
+        let args = Arguments::new("alias", &positional.items, named, 1)?;
         Ok(alias_step(&args, Builtin::Alias, None, eval)?)
     }
 
@@ -55,13 +53,8 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("promote", PROMOTE, &positional.items, named, 2)?;
-        args.required("file")?;
-        Ok(alias_step(
-            &args,
-            Builtin::Promote,
-            args.template("file")?,
-            eval,
-        )?)
+        let args = Arguments::new("promote", &positional.items, named, 2)?;
+        let file = args.required_template("file")?;
+        Ok(alias_step(&args, Builtin::Promote, Some(file), eval)?)
     }
 }

@@ -25,10 +25,8 @@ pub(super) fn bundle_file(
             .help("choose between scripts with when(...), or pass the choice to one script in args")
             .arg(argument));
     }
-    let full = files::resolve(context.folder(), path).map_err(|problem| {
-        let (message, help) = problem.explain();
-        Fault::new("path", message).help(help).arg(argument)
-    })?;
+    let full = files::resolve(context.folder(), path)
+        .map_err(|problem| Fault::from(problem).arg(argument))?;
     let session = context.session;
     let is_folder = ["files", "path"].contains(&argument) && session.files.list(&full).is_some();
     if !is_folder && !session.files.exists(&full) {

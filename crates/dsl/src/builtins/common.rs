@@ -6,23 +6,24 @@ use meson_core::definition::{
 use meson_core::expression::Expression;
 use meson_core::matching::{Gang, PRIORITIES, Spread};
 use meson_core::units::Duration;
+use meson_core::validate::AGENT_VARIABLES;
 use starlark::eval::Evaluator;
 use starlark::values::ValueLike as _;
 
 use super::bundle::bundle_file;
-use super::environments::environment;
+use super::environments::packages;
 use super::gang::gang;
 use super::limits::limits;
 use super::resources::resources;
 use super::secrets;
 use super::site;
-use crate::arguments::{Arguments, list, strip_braces};
+use crate::arguments::{Arguments, list, must_be, strip_braces};
 use crate::fault::{Fault, Focus};
-use crate::model::{Extras, StepDef};
+use crate::model::StepDef;
 use crate::names::check_name;
 use crate::session::context;
 use crate::suggest;
-use crate::values::{ArtifactValue, StepValue, describe};
+use crate::values::{ArtifactValue, StepValue};
 
 /// Creates a step from the common arguments.
 pub(super) fn step(
@@ -92,7 +93,7 @@ pub(super) fn step(
         name: String::new(),
         title: args.string("title")?.unwrap_or_default(),
         kind,
-        function: args.string("kind")?.unwrap_or_default(),
+        label: args.string("kind")?.unwrap_or_default(),
         env: variables.texts,
         secrets: variables.secrets,
         inputs,
@@ -113,33 +114,35 @@ pub(super) fn step(
         limits,
         retries: args.integer("retries", 0)?.unwrap_or(retries),
         timeout: positive_duration(&args, "timeout")?,
+        retry_delay: positive_duration(&args, "retry_delay")?,
         max_silence: positive_duration(&args, "max_silence")?,
         unreachable: unreachable(&args)?,
         deadline: positive_duration(&args, "deadline")?,
         regions,
         pool,
         owner: args.string("owner")?.unwrap_or_default().into(),
+        workdir: None,
+        image: None,
+        packages: None,
+        dynamic: None,
+        used_again: None,
         options: ProcessOptions {
-            dynamic: false,
-            resumes: false,
             read_only_inputs: args.boolean("read_only_inputs")?,
             one_log: args.boolean("one_log")?,
             warm: args.boolean("warm")?,
             cold: args.boolean("cold")?,
             unobserved: args.take("observe").is_some() && !args.boolean("observe")?,
+            ..ProcessOptions::default()
         },
     };
     let files = session.named.take();
-    let extras = Extras {
-        environment: environment(&args, &mut step, eval)?,
-        cached: cached.then_some(files),
-    };
+    step.packages = packages(&args, &step, eval)?;
     let step = StepDef {
         id: session.next_id(),
         step,
         site: site(eval),
         name,
-        extras,
+        cached: cached.then_some(files),
     };
     Ok(StepValue(session.add_step(step)?))
 }
@@ -152,15 +155,8 @@ fn priority(args: &Arguments<'_>) -> Result<i32, Fault> {
         .unpack_i32()
         .filter(|it| PRIORITIES.contains(it))
         .ok_or_else(|| {
-            Fault::new(
-                "value",
-                format!(
-                    "`priority` must be an integer from -100 to 100, not {}",
-                    describe(value)
-                ),
-            )
-            .help("the default is 0; a step displaces preemptible steps with a lower priority")
-            .arg("priority")
+            must_be("value", "priority", "an integer from -100 to 100", value)
+                .help("the default is 0; a step displaces preemptible steps with a lower priority")
         })
 }
 
@@ -263,15 +259,13 @@ fn produces(args: &Arguments<'_>, outputs: &[String]) -> Result<Vec<ProducedArti
     let mut all: Vec<ProducedArtifact> = Vec::new();
     for item in items {
         let Some(artifact) = item.downcast_ref::<ArtifactValue>() else {
-            return Err(Fault::new(
+            return Err(must_be(
                 "type",
-                format!(
-                    "`produces` must be an artifact or a list of artifacts, not {}",
-                    describe(item)
-                ),
+                "produces",
+                "an artifact or a list of artifacts",
+                item,
             )
-            .help("write produces = artifact(\"model\", id = \"model-${{ params.cohort }}\")")
-            .arg("produces"));
+            .help("write produces = artifact(\"model\", id = \"model-${{ params.cohort }}\")"));
         };
         let name = &artifact.0.name;
         if outputs.contains(name) || all.iter().any(|known| known.name == *name) {
@@ -286,7 +280,6 @@ fn produces(args: &Arguments<'_>, outputs: &[String]) -> Result<Vec<ProducedArti
 
 /// Reads `where` or `prefer`, an expression about the agent.
 fn constraint(args: &Arguments<'_>, name: &str) -> Result<Option<Expression>, Fault> {
-    const VARIABLES: [&str; 4] = ["attributes", "region", "zone", "hostname"];
     let Some(text) = args.string(name)? else {
         return Ok(None);
     };
@@ -295,7 +288,7 @@ fn constraint(args: &Arguments<'_>, name: &str) -> Result<Option<Expression>, Fa
         .references()
         .map_err(|error| Fault::new("expression", format!("`{name}`: {error}")).arg(name))?;
     for reference in references {
-        if !VARIABLES.contains(&reference.root.as_str()) {
+        if !AGENT_VARIABLES.contains(&reference.root.as_str()) {
             return Err(Fault::new(
                 "unknown-reference",
                 format!("`{name}` cannot use `{}`", reference.root),
@@ -303,7 +296,7 @@ fn constraint(args: &Arguments<'_>, name: &str) -> Result<Option<Expression>, Fa
             .maybe_help(suggest::remedy(
                 &reference.root,
                 "it can use these properties of an agent",
-                &VARIABLES,
+                &AGENT_VARIABLES,
             ))
             .on(Focus::Text(reference.root)));
         }

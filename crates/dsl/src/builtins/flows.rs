@@ -1,7 +1,8 @@
 //! The flow functions: `sequence`, `parallel`, `for_each` with `zip`, `when` and `repeat`.
 
-use meson_core::definition::{Carried, Items, Join};
+use meson_core::definition::{Carried, Items, Join, NodeKind};
 use meson_core::expression::Expression;
+use meson_core::ids::NodeId;
 use meson_core::search::Search;
 use starlark::codemap::FileSpan;
 use starlark::collections::SmallMap;
@@ -14,18 +15,21 @@ use starlark::values::{Heap, Value, ValueLike as _};
 
 use super::operators::original;
 use super::site;
-use crate::arguments::{Arguments, expression, json, list, number, reference, strip_braces};
+use crate::arguments::{
+    Arguments, expression, json, list, must_be, number, reference, strip_braces,
+};
 use crate::fault::{Fault, Focus};
-use crate::flow::{Child, Flow, FlowKind};
+use crate::flow::{Child, Flow, Function};
 use crate::locate::locate;
 use crate::names::check_name;
 use crate::session::context;
-use crate::signatures::{FOR_EACH, REPEAT, WHEN};
 use crate::suggest;
 use crate::values::{FlowValue, ItemValue, ZipValue, child, describe};
 
 /// Default of `max_rounds`.
 const DEFAULT_ROUNDS: u32 = 10;
+/// The id of a child until `lower` sets it.
+const UNSET: NodeId = NodeId(0);
 
 fn place(eval: &Evaluator<'_, '_, '_>, focus: &Focus) -> Result<FileSpan, Fault> {
     Ok(locate(context(eval)?.session, &site(eval), focus))
@@ -55,39 +59,35 @@ fn body<'v>(
 
 /// Returns the result of a flow function. `parts` are the flows that it contains.
 fn function(
-    kind: FlowKind,
-    parts: &[&Child],
+    node: NodeKind,
+    parts: Vec<Child>,
+    search: Option<Search>,
     eval: &Evaluator<'_, '_, '_>,
 ) -> Result<FlowValue, Fault> {
-    let flow = Flow::nested(kind, parts)?;
+    let flow = Flow::function(Function {
+        node,
+        parts,
+        search,
+        site: site(eval),
+    })?;
     context(eval)?.session.add_flow(&flow);
     Ok(FlowValue(flow))
 }
 
-fn condition<'v>(args: &Arguments<'v>, name: &str) -> Result<String, Fault> {
+fn condition<'v>(args: &Arguments<'v>, name: &str) -> Result<Expression, Fault> {
     let value = args.required(name)?;
     expression(value)
         .filter(|text| !text.is_empty())
+        .map(Expression)
         .ok_or_else(|| {
-            Fault::new(
-                "type",
-                format!(
-                    "`{name}` must be an expression or an output of a step, not {}",
-                    describe(value)
-                ),
-            )
-            .help(format!(
+            must_be("type", name, "an expression or an output of a step", value).help(format!(
                 "write {name} = \"check.ok && check.rmse < 0.9\" or {name} = check.ok"
             ))
-            .arg(name)
         })
 }
 
 /// Reads `carry`: the first and the next value of each variable.
 fn carry(args: &Arguments<'_>) -> Result<Vec<Carried>, Fault> {
-    let Some(value) = args.take("carry") else {
-        return Ok(Vec::new());
-    };
     let expression = |value: Value<'_>| match (reference(value), value.unpack_str()) {
         (Some(reference), _) => Some(reference),
         (None, Some(text)) if strip_braces(text) != text.trim() => {
@@ -112,7 +112,7 @@ fn carry(args: &Arguments<'_>) -> Result<Vec<Carried>, Fault> {
             .arg("carry")),
         }
     };
-    args.dict("carry", value)?.into_iter().map(read).collect()
+    args.dict("carry")?.into_iter().map(read).collect()
 }
 
 /// The arguments of a Starlark function.
@@ -166,7 +166,7 @@ fn loop_variables<'v>(
         return Ok((zip.0.clone(), true));
     }
     if value.get_type() == "dict" {
-        return Ok((grid(args, value, heap)?, false));
+        return Ok((grid(args, heap)?, false));
     }
     let name = match args.take("do").and_then(parameters) {
         Some(Parameters { names, .. }) => only_argument(names)?,
@@ -237,12 +237,8 @@ fn called_body<'v>(
 }
 
 /// Reads a dict of loop variables and their lists.
-fn grid<'v>(
-    args: &Arguments<'v>,
-    value: Value<'v>,
-    heap: Heap<'v>,
-) -> Result<Vec<(String, Items)>, Fault> {
-    let entries = args.dict("over", value)?;
+fn grid<'v>(args: &Arguments<'v>, heap: Heap<'v>) -> Result<Vec<(String, Items)>, Fault> {
+    let entries = args.dict("over")?;
     if entries.is_empty() {
         return Err(
             Fault::new("value", "`over` is empty, but the loop needs a variable")
@@ -322,15 +318,13 @@ fn max_failures(args: &Arguments<'_>) -> Result<f64, Fault> {
     share
         .filter(|share| (0.0..=1.0).contains(share))
         .ok_or_else(|| {
-            Fault::new(
+            must_be(
                 "value",
-                format!(
-                    "`max_failures` must be a share from 0 to 1 or a percentage, not {}",
-                    describe(value)
-                ),
+                "max_failures",
+                "a share from 0 to 1 or a percentage",
+                value,
             )
             .help("write max_failures = 0.1 or max_failures = \"10%\"")
-            .arg("max_failures")
         })
 }
 
@@ -347,16 +341,14 @@ pub(super) fn loop_over<'v>(
         Some(parameters) => called_body(called, &parameters, &over, eval)?,
         None => body(args, "do", eval)?,
     };
-    let kind = FlowKind::ForEach {
+    let node = NodeKind::ForEach {
         over,
         zip,
-        search,
-        body: body.clone(),
+        body: UNSET,
         max_parallel: args.integer("max_parallel", 1)?,
         max_failures: max_failures(args)?,
-        site: site(eval),
     };
-    Ok(function(kind, &[&body], eval)?)
+    Ok(function(node, vec![body], search, eval)?)
 }
 
 #[starlark_module]
@@ -379,13 +371,9 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
             None | Some((_, Some("all"))) => Join::All,
             Some((_, Some("any"))) => Join::Any,
             Some((join, _)) => {
-                return Err(Fault::new(
-                    "value",
-                    format!("`join` must be \"all\" or \"any\", not {}", describe(join)),
-                )
-                .help("\"all\" waits for every branch; \"any\" waits for the first branch that succeeds")
-                .arg("join")
-                .into());
+                return Err(must_be("value", "join", "\"all\" or \"any\"", join)
+                    .help("\"all\" waits for every branch; \"any\" waits for the first branch that succeeds")
+                    .into());
             }
         };
         let parts = parts(&positional.items, eval)?;
@@ -405,7 +393,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<FlowValue> {
-        let args = Arguments::new("for_each", FOR_EACH, &positional.items, named, 2)?;
+        let args = Arguments::new("for_each", &positional.items, named, 2)?;
         let (over, zip) = loop_variables(&args, eval.heap())?;
         loop_over(&args, over, zip, None, eval)
     }
@@ -456,22 +444,18 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<FlowValue> {
-        let args = Arguments::new("when", WHEN, &positional.items, named, 3)?;
+        let args = Arguments::new("when", &positional.items, named, 3)?;
         let cond = condition(&args, "cond")?;
-        let then = body(&args, "then", eval)?;
-        let otherwise = args
-            .take("otherwise")
-            .map(|_| body(&args, "otherwise", eval))
-            .transpose()?;
-        let mut parts = vec![&then];
-        parts.extend(&otherwise);
-        let kind = FlowKind::When {
+        let mut parts = vec![body(&args, "then", eval)?];
+        if args.take("otherwise").is_some() {
+            parts.push(body(&args, "otherwise", eval)?);
+        }
+        let node = NodeKind::When {
             cond,
-            then: then.clone(),
-            otherwise: otherwise.clone(),
-            site: site(eval),
+            then: UNSET,
+            otherwise: None,
         };
-        Ok(function(kind, &parts, eval)?)
+        Ok(function(node, parts, None, eval)?)
     }
 
     /// Runs the body again until a condition is true.
@@ -480,17 +464,14 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<FlowValue> {
-        let args = Arguments::new("repeat", REPEAT, &positional.items, named, 2)?;
+        let args = Arguments::new("repeat", &positional.items, named, 2)?;
         let body = body(&args, "do", eval)?;
-        let until = condition(&args, "until")?;
-        let max_rounds = args.integer("max_rounds", 1)?.unwrap_or(DEFAULT_ROUNDS);
-        let kind = FlowKind::Repeat {
-            body: body.clone(),
-            until,
-            max_rounds,
+        let node = NodeKind::Repeat {
+            body: UNSET,
+            until: condition(&args, "until")?,
+            max_rounds: args.integer("max_rounds", 1)?.unwrap_or(DEFAULT_ROUNDS),
             carry: carry(&args)?,
-            site: site(eval),
         };
-        Ok(function(kind, &[&body], eval)?)
+        Ok(function(node, vec![body], None, eval)?)
     }
 }

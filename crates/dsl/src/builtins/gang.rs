@@ -8,10 +8,9 @@ use starlark::starlark_module;
 use starlark::values::tuple::UnpackTuple;
 use starlark::values::{Value, ValueLike as _};
 
-use crate::arguments::Arguments;
+use crate::arguments::{Arguments, must_be};
 use crate::fault::Fault;
-use crate::signatures::GANG;
-use crate::values::{GangValue, describe};
+use crate::values::GangValue;
 
 /// Reads the argument `gang` of a step.
 pub(super) fn gang(args: &Arguments<'_>) -> Result<Gang, Fault> {
@@ -20,12 +19,7 @@ pub(super) fn gang(args: &Arguments<'_>) -> Result<Gang, Fault> {
     };
     match value.downcast_ref::<GangValue>() {
         Some(GangValue(gang)) => Ok(gang.clone()),
-        None => Err(Fault::new(
-            "type",
-            format!("`gang` must be gang(…), not {}", describe(value)),
-        )
-        .help("write gang = gang(tasks = 4)")
-        .arg("gang")),
+        None => Err(must_be("type", "gang", "gang(…)", value).help("write gang = gang(tasks = 4)")),
     }
 }
 
@@ -36,7 +30,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<GangValue> {
-        let args = Arguments::new("gang", GANG, &positional.items, named, 1)?;
+        let args = Arguments::new("gang", &positional.items, named, 1)?;
         args.required("tasks")?;
         let tasks = args.integer("tasks", 0)?.unwrap_or(1);
         if tasks < 2 {

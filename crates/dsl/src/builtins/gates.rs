@@ -15,9 +15,8 @@ use super::common::positive_duration;
 use super::site;
 use crate::arguments::{Arguments, strip_braces};
 use crate::fault::Fault;
-use crate::model::{Extras, StepDef};
+use crate::model::StepDef;
 use crate::session::context;
-use crate::signatures::{APPROVAL, WAIT_FOR};
 use crate::values::StepValue;
 
 /// The answer if an approval has no choices.
@@ -49,7 +48,7 @@ pub(super) fn step(
         step,
         site: site(eval),
         name,
-        extras: Extras::default(),
+        cached: None,
     };
     Ok(StepValue(session.add_step(step)?))
 }
@@ -62,7 +61,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("wait_for", WAIT_FOR, &positional.items, named, 1)?;
+        let args = Arguments::new("wait_for", &positional.items, named, 1)?;
         args.required("signal")?;
         let condition = args.string("where")?;
         let kind = StepKind::Signal {
@@ -79,7 +78,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("approval", APPROVAL, &positional.items, named, 1)?;
+        let args = Arguments::new("approval", &positional.items, named, 1)?;
         args.required("message")?;
         let mut choices = args.strings("choices")?;
         if choices.is_empty() {

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use meson_core::definition::MAX_SLOTS;
 use meson_core::definition::StepKind;
 use meson_core::ids::is_name;
-use starlark::values::UnpackValue as _;
 
-use crate::arguments::Arguments;
+use crate::arguments::{Arguments, int};
 use crate::fault::Fault;
 use crate::values::describe;
 
@@ -17,21 +16,14 @@ pub(super) fn limits(
     kind: &StepKind,
 ) -> Result<BTreeMap<String, u32>, Fault> {
     let mut limits = BTreeMap::new();
-    let Some(value) = args.take("limits") else {
-        return Ok(limits);
-    };
-    for (limit, value) in args.dict("limits", value)? {
+    for (limit, value) in args.dict("limits")? {
         if !is_name(&limit) {
             let message = format!("{limit:?} is not a valid name for a limit");
             return Err(Fault::new("name", message)
                 .help("use up to 64 letters, digits, `_` and `-`, and begin with a letter or `_`")
                 .arg("limits"));
         }
-        let slots = match value.get_type() {
-            "int" => i64::unpack_value(value).ok().flatten(),
-            _ => None,
-        };
-        let slots = slots.and_then(|slots| u32::try_from(slots).ok());
+        let slots = int(value).and_then(|slots| u32::try_from(slots).ok());
         let Some(slots) = slots.filter(|slots| (1..=MAX_SLOTS).contains(slots)) else {
             let message = format!(
                 "the slots of limit `{limit}` must be an integer from 1 to {MAX_SLOTS}, not {}",

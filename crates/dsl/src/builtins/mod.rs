@@ -70,6 +70,7 @@ pub(crate) fn globals() -> Globals {
         .build()
 }
 
+/// Returns the place where the running function was called.
 fn site(eval: &Evaluator<'_, '_, '_>) -> CallSite {
-    CallSite::capture(eval)
+    CallSite::from_stack(&eval.call_stack())
 }

@@ -7,10 +7,9 @@ use meson_core::units::Duration;
 use starlark::values::Value;
 use starlark::values::dict::DictRef;
 
-use crate::arguments::{Arguments, list};
+use crate::arguments::{Arguments, list, must_be};
 use crate::fault::Fault;
 use crate::suggest;
-use crate::values::describe;
 
 type Targets = BTreeMap<String, BTreeSet<NotifyOn>>;
 
@@ -34,7 +33,7 @@ fn targets(args: &Arguments<'_>, has_deadline: bool) -> Result<Targets, Fault> {
         return Ok(Targets::new());
     };
     if DictRef::from_value(value).is_some() {
-        let targets = args.dict("notify", value)?.into_iter();
+        let targets = args.dict("notify")?.into_iter();
         return targets
             .map(|(target, events)| Ok((target, chosen(events, has_deadline)?)))
             .collect();
@@ -42,7 +41,7 @@ fn targets(args: &Arguments<'_>, has_deadline: bool) -> Result<Targets, Fault> {
     let names = list(value).ok_or_else(|| wrong_type(value))?.into_iter();
     names
         .map(|name| match name.unpack_str() {
-            Some(name) => Ok((name.to_owned(), NotifyOn::ALL.into())),
+            Some(name) => Ok((name.to_owned(), NotifyOn::USUAL.into())),
             None => Err(wrong_type(name)),
         })
         .collect()
@@ -77,11 +76,7 @@ fn chosen(events: Value<'_>, has_deadline: bool) -> Result<BTreeSet<NotifyOn>, F
 }
 
 fn wrong_type(value: Value<'_>) -> Fault {
-    let message = format!(
-        "`notify` must be a list of targets, or a dict with a list of events for each target, not {}",
-        describe(value)
-    );
-    Fault::new("type", message)
+    let wanted = "a list of targets, or a dict with a list of events for each target";
+    must_be("type", "notify", wanted, value)
         .help("write notify = [\"my-team\"] or notify = {\"my-team\": [\"failed\", \"recovered\"]}")
-        .arg("notify")
 }

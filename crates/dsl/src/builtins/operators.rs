@@ -7,10 +7,11 @@ use starlark::codemap::FileSpan;
 use starlark::environment::GlobalsBuilder;
 use starlark::eval::Evaluator;
 use starlark::starlark_module;
+use starlark::values::Value;
 use starlark::values::list::ListRef;
 use starlark::values::tuple::{TupleRef, UnpackTuple};
-use starlark::values::{UnpackValue as _, Value};
 
+use crate::arguments::int;
 use crate::fault::{Fault, Focus};
 use crate::flow::{Child, Flow};
 use crate::session::context;
@@ -58,10 +59,7 @@ fn operands<'v>(
     if let Some(place) = place {
         let index = context(eval)?.session.index(place.filename());
         if let Some((left, right)) = index.and_then(|index| index.operands(place.span)) {
-            let at = |span| FileSpan {
-                file: place.file.clone(),
-                span,
-            };
+            let at = |span| place.file.file_span(span);
             (at_left, at_right) = (Some(at(left)), Some(at(right)));
         }
     }
@@ -81,10 +79,6 @@ pub(super) fn original<'v>(name: &str, eval: &Evaluator<'v, '_, '_>) -> Result<V
     found
         .map(|(_, value)| value.to_value())
         .ok_or_else(|| Fault::new("evaluation", format!("cannot find the function {name}")))
-}
-
-fn number(value: Value<'_>) -> Option<i64> {
-    i64::unpack_value(value).ok().flatten()
 }
 
 /// Refuses `region == "eu"` for a loop variable, an output or a parameter. Their values are not known before the workflow
@@ -164,7 +158,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<Value<'v>> {
         for (long, times) in [(left, right), (right, left)] {
-            if let (Some((len, text)), Some(times)) = (length(long), number(times)) {
+            if let (Some((len, text)), Some(times)) = (length(long), int(times)) {
                 check(
                     eval,
                     len.saturating_mul(usize::try_from(times).unwrap_or(0)),
@@ -180,7 +174,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(require = pos)] right: Value<'v>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<Value<'v>> {
-        if number(right).is_none_or(|bits| bits > 1024) {
+        if int(right).is_none_or(|bits| bits > 1024) {
             check(eval, usize::MAX, true)?;
         }
         left.left_shift(right, eval.heap())
@@ -223,7 +217,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] args: UnpackTuple<Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<Value<'v>> {
-        let numbers: Vec<i64> = args.items.iter().filter_map(|arg| number(*arg)).collect();
+        let numbers: Vec<i64> = args.items.iter().filter_map(|arg| int(*arg)).collect();
         let (from, to, step) = match numbers[..] {
             [to] => (0, to, 1),
             [from, to] => (from, to, 1),

@@ -8,13 +8,12 @@ use starlark::collections::SmallMap;
 use starlark::environment::GlobalsBuilder;
 use starlark::starlark_module;
 use starlark::values::tuple::UnpackTuple;
-use starlark::values::{UnpackValue as _, Value, ValueLike as _};
+use starlark::values::{Value, ValueLike as _};
 
-use crate::arguments::{Arguments, number};
+use crate::arguments::{Arguments, int, must_be, number};
 use crate::fault::{Fault, Focus};
-use crate::signatures::AUTO;
 use crate::suggest;
-use crate::values::{AutoValue, describe};
+use crate::values::AutoValue;
 
 /// Larger requests are probably a mistake in the unit.
 const MAX_CPUS: f64 = 1024.0;
@@ -37,7 +36,7 @@ pub(super) fn resources(args: &Arguments<'_>) -> Result<(Resources, Option<Auto>
         return Ok((*resources, Some(*auto)));
     }
     let mut resources = stated();
-    for (key, value) in args.dict("resources", value)? {
+    for (key, value) in args.dict("resources")? {
         let place = |fault: Fault| fault.on(Focus::Text(format!("\"{key}\"")));
         if !set(&mut resources, &key, value).map_err(place)? {
             let fault = Fault::new("resources", format!("unknown resource `{key}`"));
@@ -75,8 +74,7 @@ fn invalid(message: String) -> Fault {
 
 fn cores(key: &str, value: Value<'_>) -> Result<MilliCpus, Fault> {
     let cpus = number(value).ok_or_else(|| {
-        invalid(format!("`{key}` must be a number, not {}", describe(value)))
-            .help("write a number, like 0.5")
+        must_be("resources", key, "a number", value).help("write a number, like 0.5")
     })?;
     if !(MIN_CPUS..=MAX_CPUS).contains(&cpus) {
         return Err(invalid(format!("`{key}` cannot be {cpus}"))
@@ -86,31 +84,26 @@ fn cores(key: &str, value: Value<'_>) -> Result<MilliCpus, Fault> {
 }
 
 fn integer(key: &str, max: u32, value: Value<'_>) -> Result<u32, Fault> {
-    i64::unpack_value(value)
-        .ok()
-        .flatten()
-        .filter(|_| value.get_type() == "int")
+    int(value)
         .and_then(|count| u32::try_from(count).ok())
         .filter(|count| *count <= max)
         .ok_or_else(|| {
-            invalid(format!(
-                "`{key}` must be an integer from 0 to {max}, not {}",
-                describe(value)
-            ))
+            must_be(
+                "resources",
+                key,
+                &format!("an integer from 0 to {max}"),
+                value,
+            )
         })
 }
 
 fn size(key: &str, value: Value<'_>) -> Result<Bytes, Fault> {
     let text = value.unpack_str().ok_or_else(|| {
-        let help = i64::unpack_value(value).ok().flatten().map_or_else(
+        let help = int(value).map_or_else(
             || "write \"512m\" or \"1g\"".to_owned(),
             |n| format!("add a unit: \"{n}m\" for MiB, or \"{n}g\" for GiB"),
         );
-        invalid(format!(
-            "`{key}` must be a size like \"512m\", not {}",
-            describe(value)
-        ))
-        .help(help)
+        must_be("resources", key, "a size like \"512m\"", value).help(help)
     })?;
     let bytes: Bytes = text
         .parse()
@@ -142,7 +135,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<AutoValue> {
-        let args = Arguments::new("auto", AUTO, &positional.items, named, 0)?;
+        let args = Arguments::new("auto", &positional.items, named, 0)?;
         let mut resources = stated();
         let at = |key: &'static str| move |fault: Fault| fault.arg(key);
         for key in RESOURCES {

@@ -7,11 +7,10 @@ use starlark::starlark_module;
 use starlark::values::tuple::UnpackTuple;
 use starlark::values::{Value, ValueLike as _};
 
-use crate::arguments::Arguments;
+use crate::arguments::{Arguments, must_be};
 use crate::fault::Fault;
-use crate::signatures::{CRON, EVERY};
 use crate::suggest;
-use crate::values::{ScheduleValue, describe};
+use crate::values::ScheduleValue;
 
 /// Reads the argument `schedule` of a workflow.
 pub(super) fn schedule(args: &Arguments<'_>) -> Result<Option<Schedule>, Fault> {
@@ -20,12 +19,8 @@ pub(super) fn schedule(args: &Arguments<'_>) -> Result<Option<Schedule>, Fault> 
     };
     match value.downcast_ref::<ScheduleValue>() {
         Some(ScheduleValue(schedule)) => Ok(Some(schedule.clone())),
-        None => Err(Fault::new(
-            "type",
-            format!("`schedule` must be cron(…) or every(…), not {}", describe(value)),
-        )
-        .help("write schedule = cron(\"0 6 * * 1\", timezone = \"Europe/Berlin\") or schedule = every(\"15m\")")
-        .arg("schedule")),
+        None => Err(must_be("type", "schedule", "cron(…) or every(…)", value)
+            .help("write schedule = cron(\"0 6 * * 1\", timezone = \"Europe/Berlin\") or schedule = every(\"15m\")")),
     }
 }
 
@@ -66,10 +61,9 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<ScheduleValue> {
-        let args = Arguments::new("cron", CRON, &positional.items, named, 1)?;
-        args.required("line")?;
+        let args = Arguments::new("cron", &positional.items, named, 1)?;
         let times = Times::Cron {
-            line: args.string("line")?.unwrap_or_default(),
+            line: args.required_string("line")?,
             timezone: args.string("timezone")?.unwrap_or_else(|| UTC.to_owned()),
         };
         Ok(new(&args, times, "line")?)
@@ -80,7 +74,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<ScheduleValue> {
-        let args = Arguments::new("every", EVERY, &positional.items, named, 1)?;
+        let args = Arguments::new("every", &positional.items, named, 1)?;
         args.required("period")?;
         let times = Times::Every(args.parsed("period")?.unwrap_or_default());
         Ok(new(&args, times, "period")?)

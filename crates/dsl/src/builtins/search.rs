@@ -20,7 +20,6 @@ use crate::flow::FlowKind;
 use crate::model::placeholder;
 use crate::names::check_name;
 use crate::sampling::{Range, Sampler, sample};
-use crate::signatures::{BEST_TRIAL, RANGE, SEARCH};
 use crate::values::{FlowValue, RangeValue, StepValue};
 
 const DEFAULT_TRIALS: u32 = 20;
@@ -38,7 +37,7 @@ fn ends<'v>(
     rule: &str,
     fits: fn(f64) -> bool,
 ) -> Result<(f64, f64), Fault> {
-    let args = Arguments::new(function, RANGE, positional, named, 2)?;
+    let args = Arguments::new(function, positional, named, 2)?;
     let end = |name: &str| {
         Ok::<_, Fault>(number(args.required(name)?).filter(|it| it.abs() <= LARGEST && fits(*it)))
     };
@@ -77,7 +76,8 @@ fn space<'v>(args: &Arguments<'v>, heap: Heap<'v>) -> Result<Vec<(String, Items)
     }
     let seed = args.integer("seed", 0)?.unwrap_or(0);
     let (mut variables, mut ranges) = (Vec::new(), Vec::new());
-    for (name, value) in args.dict("space", args.required("space")?)? {
+    args.required("space")?;
+    for (name, value) in args.dict("space")? {
         check_name("loop variable", &name).map_err(|fault| fault.arg("space"))?;
         let mut sample_later = |range| {
             ranges.push(range);
@@ -145,20 +145,14 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<FlowValue> {
-        let args = Arguments::new("search", SEARCH, &positional.items, named, 2)?;
+        let args = Arguments::new("search", &positional.items, named, 2)?;
         let (over, search) = (space(&args, eval.heap())?, settings(&args)?);
         let trials = loop_over(&args, over, true, Some(search), eval)?;
-        match &trials.0.kind {
-            FlowKind::ForEach { body, .. } if matches!(body.flow.kind, FlowKind::Step(_)) => {
-                Ok(trials)
-            }
-            _ => Err(wrong(
-                "do",
-                "the trials of a search must be a single step",
-                "do all work of a trial in one step",
-            )
-            .into()),
+        if !matches!(trials.0.parts()[0].flow.kind, FlowKind::Step(_)) {
+            let message = "the trials of a search must be a single step";
+            return Err(wrong("do", message, "do all work of a trial in one step").into());
         }
+        Ok(trials)
     }
 
     /// Returns the outputs, the values and the score of the best trial of a search.
@@ -167,17 +161,10 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("best_trial", BEST_TRIAL, &positional.items, named, 1)?;
+        let args = Arguments::new("best_trial", &positional.items, named, 1)?;
         let flow = args.required("search")?.downcast_ref::<FlowValue>();
-        let flow = flow.filter(|it| {
-            matches!(
-                it.0.kind,
-                FlowKind::ForEach {
-                    search: Some(_),
-                    ..
-                }
-            )
-        });
+        let flow =
+            flow.filter(|it| matches!(&it.0.kind, FlowKind::Function(it) if it.search.is_some()));
         let trial = flow.and_then(|it| it.0.last_step());
         let trial = trial.ok_or_else(|| {
             wrong(

@@ -12,7 +12,6 @@ use starlark::values::{Value, ValueLike as _};
 
 use crate::arguments::Arguments;
 use crate::fault::Fault;
-use crate::signatures::SECRET;
 use crate::values::SecretValue;
 
 /// The environment variables of a step.
@@ -26,10 +25,7 @@ pub(super) struct Environment {
 /// Reads the argument `env` of a step.
 pub(super) fn environment(args: &Arguments<'_>) -> Result<Environment, Fault> {
     let mut environment = Environment::default();
-    let Some(value) = args.take("env") else {
-        return Ok(environment);
-    };
-    for (variable, value) in args.dict("env", value)? {
+    for (variable, value) in args.dict("env")? {
         if variable.is_empty() || variable.contains(['=', '\0']) {
             let message = format!("{variable:?} is not a valid name for an environment variable");
             return Err(Fault::new("name", message).arg("env"));
@@ -51,9 +47,8 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<SecretValue> {
-        let args = Arguments::new("secret", SECRET, &positional.items, named, 1)?;
-        args.required("name")?;
-        let name = args.string("name")?.unwrap_or_default();
+        let args = Arguments::new("secret", &positional.items, named, 1)?;
+        let name = args.required_string("name")?;
         if !is_name(&name) {
             return Err(
                 Fault::new("name", format!("{name:?} is not a valid name for a secret"))

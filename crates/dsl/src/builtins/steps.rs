@@ -13,21 +13,15 @@ use starlark::values::tuple::UnpackTuple;
 use starlark::values::{Value, ValueLike as _};
 
 use super::bundle::bundle_file;
-use super::common::step;
-use crate::arguments::Arguments;
+use super::common::{positive_duration, step};
+use crate::arguments::{Arguments, must_be};
 use crate::evaluate;
 use crate::fault::{Fault, Focus};
 use crate::lower::lower;
 use crate::scripts::missing_function;
 use crate::session::context;
-use crate::signatures::{COMMAND, DOCKER, NOOP, RUN_WORKFLOW, SPARK};
 use crate::suggest;
-use crate::values::{StepValue, WorkflowValue, describe};
-
-fn required_template(args: &Arguments<'_>, name: &str) -> Result<Template, Fault> {
-    args.required(name)?;
-    Ok(args.template(name)?.unwrap_or_default())
-}
+use crate::values::{StepValue, WorkflowValue};
 
 /// Returns whether the application is not a file of the bundle.
 fn is_remote(app: &str) -> bool {
@@ -42,12 +36,12 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("command", COMMAND, &positional.items, named, 1)?;
+        let args = Arguments::new("command", &positional.items, named, 1)?;
         let run = args.template("run")?;
         let argv = args.templates("argv")?;
         let command = match (run, argv) {
             (Some(run), None) if !run.0.trim().is_empty() => Command::Shell(run),
-            (None, Some(argv)) if !argv.is_empty() => Command::from_argv(argv),
+            (None, Some(argv)) if !argv.is_empty() => Command::Argv(argv),
             (Some(_), Some(_)) => {
                 return Err(
                     Fault::new("arguments", "command() takes either `run` or `argv`, not both")
@@ -93,7 +87,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("noop", NOOP, &positional.items, named, 0)?;
+        let args = Arguments::new("noop", &positional.items, named, 0)?;
         Ok(step(args, StepKind::Noop, eval)?)
     }
 
@@ -103,9 +97,9 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("docker", DOCKER, &positional.items, named, 2)?;
+        let args = Arguments::new("docker", &positional.items, named, 2)?;
         let kind = StepKind::Docker {
-            image: required_template(&args, "image")?,
+            image: args.required_template("image")?,
             args: args.templates("args")?.unwrap_or_default(),
             entrypoint: args.templates("entrypoint")?,
             mounts: args.templates("mounts")?.unwrap_or_default(),
@@ -119,8 +113,8 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("spark", SPARK, &positional.items, named, 2)?;
-        let mut app = required_template(&args, "app")?;
+        let args = Arguments::new("spark", &positional.items, named, 2)?;
+        let mut app = args.required_template("app")?;
         if !is_remote(&app.0) {
             app = Template::literal(&bundle_file(eval, &app.0, "app")?);
         }
@@ -151,7 +145,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
-        let args = Arguments::new("run_workflow", RUN_WORKFLOW, &positional.items, named, 1)?;
+        let args = Arguments::new("run_workflow", &positional.items, named, 1)?;
         let workflow = args.required("workflow")?;
         let definition = if let Some(workflow) = workflow.downcast_ref::<WorkflowValue>() {
             let session = context(eval)?.session;
@@ -161,15 +155,13 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         } else if let Some(path) = workflow.unpack_str() {
             evaluate::run_workflow(context(eval)?, path)?
         } else {
-            return Err(Fault::new(
+            return Err(must_be(
                 "type",
-                format!(
-                    "`workflow` must be a file or the result of workflow(), not {}",
-                    describe(workflow)
-                ),
+                "workflow",
+                "a file or the result of workflow()",
+                workflow,
             )
             .help("write run_workflow(\"other.star\")")
-            .arg("workflow")
             .into());
         };
         let params = args.template_map("params")?;
@@ -233,17 +225,40 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
     ) -> starlark::Result<String> {
         let argument = argument.unwrap_or("path");
         let Some(path) = path.unpack_str() else {
-            return Err(Fault::new(
-                "type",
-                format!(
-                    "`{argument}` must be the path of a file, not {}",
-                    describe(path)
-                ),
-            )
-            .arg(argument)
-            .into());
+            return Err(must_be("type", argument, "the path of a file", path).into());
         };
         Ok(bundle_file(eval, path, argument)?)
+    }
+
+    /// Does the same as `command` for a program of Meson, which is a [`Command`] as JSON. A query gets its words from `argv`.
+    fn _own<'v>(
+        #[starlark(require = pos)] program: Value<'v>,
+        #[starlark(kwargs)] mut named: SmallMap<String, Value<'v>>,
+        eval: &mut Evaluator<'v, '_, '_>,
+    ) -> starlark::Result<StepValue> {
+        let is_external = program.to_json_value()?.get("external").is_some();
+        let wait = is_external
+            .then(|| named.shift_remove_entry("wait"))
+            .flatten();
+        let limit = positive_duration(
+            &Arguments::new("external", &[], wait.into_iter().collect(), 0)?,
+            "wait",
+        )?;
+        let args = Arguments::new("command", &[], named, 0)?;
+        let command = serde_json::from_value(program.to_json_value()?);
+        let mut command = command.map_err(|error| Fault::new("value", error.to_string()))?;
+        if let Command::External { wait, .. } = &mut command {
+            *wait = limit;
+        }
+        match (&mut command, args.templates("argv")?, args.template("run")?) {
+            (Command::Hive(words), Some(argv), None) => *words = argv,
+            (_, None, None) => {}
+            _ => {
+                let message = format!("{}() takes neither `run` nor `argv`", args.function());
+                return Err(Fault::new("arguments", message).help("remove it").into());
+            }
+        }
+        Ok(step(args, StepKind::Command(command), eval)?)
     }
 
     /// Returns a shell program that the Python package uses too.

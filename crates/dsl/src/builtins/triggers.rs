@@ -7,11 +7,10 @@ use starlark::starlark_module;
 use starlark::values::tuple::UnpackTuple;
 use starlark::values::{Value, ValueLike as _};
 
-use crate::arguments::{Arguments, list};
+use crate::arguments::{Arguments, list, must_be};
 use crate::fault::Fault;
-use crate::signatures::{AFTER, ON_ARTIFACT, ON_SIGNAL};
 use crate::suggest;
-use crate::values::{TriggerValue, describe};
+use crate::values::TriggerValue;
 
 /// Reads the argument `triggers` of a workflow.
 pub(super) fn triggers(args: &Arguments<'_>) -> Result<Vec<Trigger>, Fault> {
@@ -21,22 +20,17 @@ pub(super) fn triggers(args: &Arguments<'_>) -> Result<Vec<Trigger>, Fault> {
     let items = list(value).unwrap_or_else(|| vec![value]);
     let trigger = |item: Value<'_>| {
         match item.downcast_ref::<TriggerValue>() {
-        Some(TriggerValue(trigger)) => Ok(trigger.clone()),
-        None => Err(Fault::new(
-            "type",
-            format!("`triggers` must be a list of triggers, not {}", describe(item)),
-        )
-        .help("write triggers = [after(\"prepare\"), on_signal(\"data-ready\"), on_artifact(\"model\")]")
-        .arg("triggers")),
-    }
+            Some(TriggerValue(trigger)) => Ok(trigger.clone()),
+            None => Err(must_be("type", "triggers", "a list of triggers", item)
+                .help("write triggers = [after(\"prepare\"), on_signal(\"data-ready\"), on_artifact(\"model\")]")),
+        }
     };
     items.into_iter().map(trigger).collect()
 }
 
 /// Reads the first argument: the name of a workflow, a signal or an artifact.
 fn name(args: &Arguments<'_>, argument: &str) -> Result<String, Fault> {
-    args.required(argument)?;
-    let name = args.string(argument)?.unwrap_or_default();
+    let name = args.required_string(argument)?;
     let is_alias = args.function() == "on_artifact" && meson_core::alias::split(&name).is_some();
     if is_alias || meson_core::ids::is_name(&name) {
         return Ok(name);
@@ -53,7 +47,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<TriggerValue> {
-        let args = Arguments::new("after", AFTER, &positional.items, named, 1)?;
+        let args = Arguments::new("after", &positional.items, named, 1)?;
         let workflow = name(&args, "workflow")?;
         let state = match args.string("state")? {
             None => EndState::default(),
@@ -76,7 +70,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<TriggerValue> {
-        let args = Arguments::new("on_signal", ON_SIGNAL, &positional.items, named, 1)?;
+        let args = Arguments::new("on_signal", &positional.items, named, 1)?;
         Ok(TriggerValue(Trigger::Signal(name(&args, "name")?)))
     }
 
@@ -85,7 +79,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<TriggerValue> {
-        let args = Arguments::new("on_artifact", ON_ARTIFACT, &positional.items, named, 1)?;
+        let args = Arguments::new("on_artifact", &positional.items, named, 1)?;
         let name = name(&args, "name")?;
         Ok(TriggerValue(match args.string("owner")?.map(Into::into) {
             Some(owner) => Trigger::SharedArtifact { name, owner },

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use meson_core::definition::{Automation, ParamType, ProducedArtifact, Replication};
+use meson_core::definition::{
+    Automation, Definition, FORMAT, ParamType, ProducedArtifact, Replication,
+};
+use meson_core::ids::NodeId;
 use serde_json::Value as Json;
 use starlark::collections::SmallMap;
 use starlark::environment::GlobalsBuilder;
@@ -23,7 +26,6 @@ use crate::locate::locate;
 use crate::model::ParamDef;
 use crate::names::check_name;
 use crate::session::context;
-use crate::signatures::{ARTIFACT, PARAM, WORKFLOW};
 use crate::suggest;
 use crate::values::{ArtifactValue, ParamValue, WorkflowValue, child, describe};
 
@@ -56,7 +58,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<ParamValue> {
-        let args = Arguments::new("param", PARAM, &positional.items, named, 2)?;
+        let args = Arguments::new("param", &positional.items, named, 2)?;
         let name = args.given_name("parameter")?;
         let default = match args.take("default") {
             None => None,
@@ -116,9 +118,8 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<ArtifactValue> {
-        let args = Arguments::new("artifact", ARTIFACT, &positional.items, named, 1)?;
-        args.required("name")?;
-        let name = args.string("name")?.unwrap_or_default();
+        let args = Arguments::new("artifact", &positional.items, named, 1)?;
+        let name = args.required_string("name")?;
         check_name("artifact", &name).map_err(|fault| fault.arg("name"))?;
         let id = args.template("id")?;
         if id.as_ref().is_some_and(|id| id.0.trim().is_empty()) {
@@ -142,9 +143,8 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<WorkflowValue> {
-        let args = Arguments::new("workflow", WORKFLOW, &positional.items, named, 0)?;
-        args.required("name")?;
-        let name = args.string("name")?.unwrap_or_default();
+        let args = Arguments::new("workflow", &positional.items, named, 0)?;
+        let name = args.required_string("name")?;
         if !meson_core::ids::is_name(&name) {
             return Err(Fault::new(
                 "name",
@@ -196,7 +196,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         let (deadline, notify) = notifications(&args)?;
         let context = context(eval)?;
         let site = site(eval);
-        if let Some(first) = context.workflows.borrow().first() {
+        if let Some(first) = context.workflow.borrow().as_ref() {
             let mut fault = Fault::new(
                 "two-workflows",
                 "a file can define only one workflow",
@@ -213,10 +213,11 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
                 .on(Focus::Place(locate(context.session, &site, &Focus::Call)))
                 .into());
         }
-        let workflow = Arc::new(WorkflowDef {
+        let definition = Definition {
+            format: FORMAT,
             name,
             doc: args.string("doc")?.unwrap_or_default(),
-            params,
+            params: Vec::new(),
             owner: args.string("owner")?.unwrap_or_default().into(),
             region: args
                 .string("region")?
@@ -232,11 +233,17 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
                 max_runs: max_runs(&args)?,
                 triggers: triggers(&args)?,
             },
+            nodes: Vec::new(),
+            root: NodeId(0),
+        };
+        let workflow = Arc::new(WorkflowDef {
+            definition,
+            params,
             flow,
             site,
             file: context.file.clone(),
         });
-        context.workflows.borrow_mut().push(Arc::clone(&workflow));
+        *context.workflow.borrow_mut() = Some(Arc::clone(&workflow));
         Ok(WorkflowValue(workflow))
     }
 }

@@ -82,33 +82,21 @@ struct Canvas {
 impl Canvas {
     /// Draws the elements of a sequence, or a single node, below a heading.
     fn children(&mut self, definition: &Definition, node: NodeId, indent: &str) {
-        match &definition.node(node).kind {
-            NodeKind::Sequence(items) => {
-                for (n, item) in items.iter().enumerate() {
-                    self.node(
-                        definition,
-                        *item,
-                        indent,
-                        ["├─ ", "└─ "],
-                        n + 1 == items.len(),
-                    );
-                }
-            }
-            _ => self.node(definition, node, indent, ["├─ ", "└─ "], true),
-        }
+        let nodes = match &definition.node(node).kind {
+            NodeKind::Sequence(items) => items.as_slice(),
+            _ => std::slice::from_ref(&node),
+        };
+        self.list(definition, nodes, indent, ["├─ ", "└─ "]);
     }
 
-    fn node(
-        &mut self,
-        definition: &Definition,
-        node: NodeId,
-        indent: &str,
-        forks: [&str; 2],
-        last: bool,
-    ) {
-        let lead = format!("{indent}{}", forks[usize::from(last)]);
-        let below = format!("{indent}{}", if last { "   " } else { "│  " });
-        self.part(definition, node, lead, below);
+    /// Draws nodes below each other. The last one gets the second fork.
+    fn list(&mut self, definition: &Definition, nodes: &[NodeId], indent: &str, forks: [&str; 2]) {
+        for (n, node) in nodes.iter().enumerate() {
+            let last = n + 1 == nodes.len();
+            let lead = format!("{indent}{}", forks[usize::from(last)]);
+            let below = format!("{indent}{}", if last { "   " } else { "│  " });
+            self.part(definition, *node, lead, below);
+        }
     }
 
     /// Draws a node. `lead` is the beginning of its first line, and `below` that of the others.
@@ -142,15 +130,7 @@ impl Canvas {
                     Join::Any => "in parallel, until the first succeeds",
                 };
                 self.lines.push(Line::Text(format!("{lead}{text}")));
-                for (n, branch) in branches.iter().enumerate() {
-                    self.node(
-                        definition,
-                        *branch,
-                        &below,
-                        ["╞═ ", "╘═ "],
-                        n + 1 == branches.len(),
-                    );
-                }
+                self.list(definition, branches, &below, ["╞═ ", "╘═ "]);
             }
             NodeKind::ForEach {
                 over,
@@ -236,12 +216,7 @@ impl Canvas {
     }
 
     fn step(&mut self, step: &Step, lead: String, below: &str) {
-        let made: Vec<&str> = step
-            .outputs
-            .iter()
-            .map(String::as_str)
-            .chain(step.produces.iter().map(|p| p.name.as_str()))
-            .collect();
+        let made: Vec<&str> = step.output_names().collect();
         let outputs = (!made.is_empty()).then(|| format!("→ {}", made.join(", ")));
         let regions =
             (!step.regions.is_empty()).then(|| format!("in {}", step.regions.join(", else ")));
@@ -250,7 +225,7 @@ impl Canvas {
         self.lines.push(Line::Step {
             lead,
             name: step.name.clone(),
-            kind: step.function_name().to_owned(),
+            kind: step.label().to_owned(),
             note: note.join("  "),
         });
         if let StepKind::Workflow { definition, .. } = &step.kind {

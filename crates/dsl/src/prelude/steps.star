@@ -1,4 +1,4 @@
-"""The step functions `python`, `r`, `scala`, `hive`, `external`, `batches` and `concat`, which call `command` and `spark`.
+"""The step functions `python`, `r`, `scala`, `hive`, `external`, `batches` and `concat`, which call `command`, `spark` and `_own`.
 
 Every workflow file can use them without load(). To define a function with the same name, load the original from
 "@meson//steps.star".
@@ -9,13 +9,15 @@ A process starts in the unpacked bundle, so a script has the same path there as 
 def python(script = None, args = [], call = None, **common):
     """Runs a Python script with `python3`, or calls a function in it."""
     if call != None:
-        return _call("python", ["python3", "-m", "meson.call"], ".py", script, args, call, common)
+        common = _calling("python", script, args, common)
+        return _own({"function": {"target": _function(call, ".py")}}, **common)
     return _script("python", ["python3"], script, args, common)
 
 def r(script = None, args = [], call = None, **common):
     """Runs an R script with `Rscript --vanilla`, or calls a function in it."""
     if call != None:
-        return _call("r", ["Rscript", "--vanilla", "-e", _CALL_R], ".R", script, args, call, common)
+        common = _calling("r", script, args, common)
+        return command(argv = ["Rscript", "--vanilla", "-e", _CALL_R, _function(call, ".R")], **common)
     return _script("r", ["Rscript", "--vanilla"], script, args, common)
 
 _CALL_R = 'source(file.path(Sys.getenv("MESON_LIB"), "meson.R")); meson_call(commandArgs(TRUE))'
@@ -29,7 +31,8 @@ def _script(function, program, script, args, common):
         **_with(function, common)
     )
 
-def _call(function, program, ending, script, args, call, common):
+def _calling(function, script, args, common):
+    """Returns the common arguments for the call of a function."""
     if script != None:
         fail_at("script", "%s() takes either `script` or `call`, not both" % function, help = "remove one of them")
     if args:
@@ -40,7 +43,7 @@ def _call(function, program, ending, script, args, call, common):
         )
     inputs = _dict(function, "inputs", common.get("inputs") or {})
     typed = {name: _typed(value) for name, value in inputs.items()}
-    return command(argv = program + [_function(call, ending)], **(_with(function, common) | {"inputs": typed}))
+    return _with(function, common) | {"inputs": typed}
 
 # Inputs of other types are texts.
 _TYPED = ["NoneType", "bool", "dict", "float", "int", "list", "tuple"]
@@ -111,16 +114,14 @@ def hive(query, vars = {}, conf = {}, database = None, outputs = [], **common):
         source = ["-f", file(query, argument = "query")]
     else:
         source = ["-e", query]
-    return command(
+    return _own(
+        {"hive": []},
         argv = ["sh", "-c", _HIVE, "hive", outputs[0] if outputs else ""] + source + options,
         outputs = outputs,
         **_with("hive", common)
     )
 
-# The executor replaces this output by the present version of the data.
-_EXTERNAL = """printf 'data={"$external":%s}\\n' "$(cat "$MESON_INPUT_URL")" >> "$MESON_OUTPUT\""""
-
-def external(url, download = True, **common):
+def external(url, download = True, wait = None, marker = None, **common):
     """Reads the version of data in a bucket or on shared storage. Steps that use the output `data` get its path."""
     for name in ["cache", "inputs", "outputs", "produces"]:
         if common.get(name):
@@ -129,8 +130,9 @@ def external(url, download = True, **common):
         fail_at("url", "external() cannot read %r" % url, help = "write an absolute path, or a URL with s3://, gs:// or az://")
     if type(download) != "bool":
         fail_at("download", "`download` must be True or False, not %r" % download, help = "write download = False")
-    script = _EXTERNAL if download else _EXTERNAL.replace("%s}", '%s,"download":false}')
-    return command(argv = ["sh", "-c", script], **(_with("external", common) | {"inputs": {"url": url}, "outputs": ["data"]}))
+    if marker != None and type(marker) != "string":
+        fail_at("marker", "`marker` must be the name of a file, not %r" % marker, help = "write marker = \"_SUCCESS\"")
+    return _own({"external": {"download": download, "marker": marker}}, wait = wait, **(_with("external", common) | {"inputs": {"url": url}, "outputs": ["data"]}))
 
 def batches(items, size, format = None, header_lines = None, quotes = None, **common):
     """Returns the list for a loop whose iterations get `size` items, rows or files each."""
@@ -184,8 +186,8 @@ def _check_batching(function, common):
             fail_at(name, "%s() has no argument `%s`" % (function, name), help = "its step can have " + ", ".join(_BATCHING))
 
 def _batching(function, job, inputs, outputs, reading, common):
-    return command(
-        argv = ["python3", "-m", "meson.batching", job],
+    return _own(
+        {"batches": job},
         inputs = {name: _typed(value) for name, value in inputs.items()} | reading,
         outputs = outputs,
         read_only_inputs = True,

@@ -139,10 +139,10 @@ fn the_installer_is_a_python_program() {
     let text = one("python(script = \"a.py\", requirements = \"requirements.txt\")");
     let definition = definition(&text);
     let (_, step) = definition.step_named("python_environment").unwrap();
-    let StepKind::Command(Command::Argv(argv)) = &step.kind else {
+    let StepKind::Command(Command::Install(install)) = &step.kind else {
         panic!("{:?}", step.kind)
     };
-    let program = &argv[3].0;
+    let program = &install.source.0;
     let check = std::process::Command::new("python3")
         .args(["-c", "import ast, sys; ast.parse(sys.argv[1])", program])
         .status();

@@ -36,7 +36,7 @@ fn recommendation_pipeline_compiles_to_the_recorded_json() {
     );
     let steps: Vec<_> = definition
         .steps()
-        .map(|(_, step)| (step.name.as_str(), step.function.as_str()))
+        .map(|(_, step)| (step.name.as_str(), step.label.as_str()))
         .collect();
     assert_eq!(
         steps,
@@ -57,7 +57,7 @@ fn recommendation_pipeline_compiles_to_the_recorded_json() {
     assert_eq!(compiled.files, sorted);
     // The JSON of the definition, without the shell text of hive().
     let mut definition_now = serde_json::to_value(definition).unwrap();
-    definition_now["nodes"][3]["kind"]["step"]["kind"]["command"]["argv"][2] = "…".into();
+    definition_now["nodes"][3]["kind"]["step"]["kind"]["command"]["hive"][2] = "…".into();
     let now = serde_json::to_string_pretty(&definition_now).unwrap() + "\n";
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/recommendations.json");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {

@@ -25,13 +25,13 @@ fn function_becomes_a_command_with_its_file() {
     let step = |name: &str| compiled.definition.step_named(name).unwrap().1;
     let argv = |name: &str| match &step(name).kind {
         StepKind::Command(command) => {
-            serde_json::from_value(serde_json::json!(command)["argv"].take()).unwrap()
+            serde_json::from_value(serde_json::json!(command.argv())).unwrap()
         }
         other => panic!("{other:?}"),
     };
     let python: Vec<String> = argv("x");
     assert_eq!(python, ["python3", "-m", "meson.call", "steps.py:fit"]);
-    assert_eq!(step("x").function, "python");
+    assert_eq!(step("x").label, "python");
     let r: Vec<String> = argv("y");
     assert_eq!((&*r[0], &*r[4]), ("Rscript", "lib/steps.R:fit"));
     let inputs = &step("x").inputs;

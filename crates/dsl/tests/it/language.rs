@@ -15,7 +15,9 @@ use crate::support::{definition, files, ok, step, try_with};
 
 fn argv(call: &str) -> Vec<String> {
     match step(call).kind {
-        StepKind::Command(Command::Argv(argv)) => argv.into_iter().map(|word| word.0).collect(),
+        StepKind::Command(Command::Argv(argv) | Command::Hive(argv)) => {
+            argv.into_iter().map(|word| word.0).collect()
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -34,8 +36,8 @@ fn python_and_r_become_commands() {
         argv("r(script = \"a.R\", args = [\"x\"])"),
         ["Rscript", "--vanilla", "a.R", "x"]
     );
-    assert_eq!(step("python(script = \"a.py\")").function, "python");
-    assert_eq!(step("r(script = \"a.R\")").function, "r");
+    assert_eq!(step("python(script = \"a.py\")").label, "python");
+    assert_eq!(step("r(script = \"a.R\")").label, "r");
 }
 
 #[test]
@@ -46,7 +48,7 @@ fn scala_jars_become_spark_applications() {
         ["sh", "-c", "scala", "a.scala", "x"]
     );
     let step = step("scala(script = \"app.jar\", main_class = \"Main\", args = [1])");
-    assert_eq!(step.function, "scala");
+    assert_eq!(step.label, "scala");
     match step.kind {
         StepKind::Spark {
             app,
@@ -364,7 +366,7 @@ fn notify_accepts_targets_with_or_without_events() {
     let all = automation("notify = [\"ml\", \"pager\"], deadline = \"2h\"");
     assert_eq!(all.deadline.map(|it| it.to_string()), Some("2h".to_owned()));
     assert_eq!(all.notify.len(), 2);
-    assert_eq!(all.notify["ml"], NotifyOn::ALL.into());
+    assert_eq!(all.notify["ml"], NotifyOn::USUAL.into());
     let some = automation("notify = {\"ml\": [\"failed\", \"recovered\"]}");
     assert_eq!(
         some.notify["ml"],
