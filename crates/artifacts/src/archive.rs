@@ -21,7 +21,7 @@ use std::rc::Rc;
 use tar::{Builder, EntryType, Header};
 
 use crate::digest::Digest;
-use crate::error::Error;
+use crate::error::{Error, Limit, check_size};
 use crate::hashing::{BLOCK_BYTES, Hasher};
 
 /// The permission bits that are stored.
@@ -31,6 +31,7 @@ const MODE_BITS: u32 = 0o777;
 const MAX_HEADER_BYTES: u64 = 64 << 10;
 /// The limit for the number of entries in a bundle.
 const MAX_ENTRIES: usize = 100_000;
+const CONTENT: &str = "the unpacked content";
 
 /// What packing does with symbolic links.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,13 +179,10 @@ pub(crate) fn append<W: Write>(
     let file = File::open(&path).map_err(Error::io("open", &path))?;
     // The header contains the size. If the file grows, the rest is ignored. If it shrinks, the archive would be
     // invalid.
-    let mut exact = Exact {
-        left: meta.len(),
-        inner: BufReader::with_capacity(buffer_for(meta.len()), file),
-    };
+    let mut exact = BufReader::with_capacity(buffer_for(meta.len()), file).take(meta.len());
     tar.append_data(&mut header, entry, &mut exact)
         .map_err(failed)?;
-    if exact.left > 0 {
+    if exact.limit() > 0 {
         return Err(Error::Changed { path });
     }
     Ok(())
@@ -195,46 +193,17 @@ fn buffer_for(bytes: u64) -> usize {
     bytes.min(BLOCK_BYTES as u64 / 4) as usize
 }
 
-/// Reads at most `left` bytes, and counts the missing ones.
-struct Exact<R> {
-    left: u64,
-    inner: R,
-}
-
-impl<R: Read> Read for Exact<R> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let room = buf
-            .len()
-            .min(usize::try_from(self.left).unwrap_or(usize::MAX));
-        let read = self.inner.read(&mut buf[..room])?;
-        self.left -= read as u64;
-        Ok(read)
-    }
-}
-
-/// Unpacks a tar file to the empty folder `root`. `limit` is the largest size of the content in bytes, with the
-/// name of this limit for error messages.
+/// Unpacks a tar file to the empty folder `root`. `limit` applies to the size of the content.
+///
+/// With `files`, collects the paths of the files there, and refuses folders and links.
 pub(crate) fn unpack(
     from: impl Read,
     root: &Path,
-    limit: Option<(u64, &'static str)>,
-) -> Result<(), Error> {
-    unpack_entries(from, root, limit, None)
-}
-
-/// Does the same. With `files`, collects the paths of the files there, and refuses folders and links.
-pub(crate) fn unpack_entries(
-    from: impl Read,
-    root: &Path,
-    limit: Option<(u64, &'static str)>,
+    limit: Option<Limit>,
     mut files: Option<&mut Vec<PathBuf>>,
 ) -> Result<(), Error> {
     let (mut archive, allowed) = open(from);
-    let broken = |source| Error::Io {
-        action: "read the archive for",
-        path: root.to_owned(),
-        source,
-    };
+    let broken = |source| Error::io("read the archive for", root)(source);
     let mut total = 0;
     // Permissions of folders are set at the end: a read-only folder must be filled first.
     let mut folders = Vec::new();
@@ -263,7 +232,9 @@ pub(crate) fn unpack_entries(
             return Err(refuse(format!("there are more than {MAX_ENTRIES} entries")));
         }
         total = entry.size().saturating_add(total);
-        check_total(total, limit)?;
+        if let Some(limit) = limit {
+            check_size(CONTENT, total, limit)?;
+        }
         let mode = entry.header().mode().map_err(broken)? & MODE_BITS;
         let parent = if entry.header().entry_type() == EntryType::Directory {
             Some(relative.as_path())
@@ -303,16 +274,9 @@ pub(crate) fn unpack_entries(
 }
 
 /// Returns the digests of all files in a tar file, by path. `limit` is as for [`unpack`].
-pub(crate) fn digests(
-    from: impl Read,
-    limit: (u64, &'static str),
-) -> Result<BTreeMap<String, Digest>, Error> {
+pub(crate) fn digests(from: impl Read, limit: Limit) -> Result<BTreeMap<String, Digest>, Error> {
     let (mut archive, allowed) = open(from);
-    let broken = |source| Error::Io {
-        action: "read",
-        path: "the archive".into(),
-        source,
-    };
+    let broken = |source| Error::io("read", Path::new("the archive"))(source);
     let mut digests = BTreeMap::new();
     let mut total: u64 = 0;
     let mut entries = archive.entries().map_err(broken)?;
@@ -323,7 +287,7 @@ pub(crate) fn digests(
         };
         let mut entry = entry.map_err(broken)?;
         total = entry.size().saturating_add(total);
-        check_total(total, Some(limit))?;
+        check_size(CONTENT, total, limit)?;
         if entry.header().entry_type() == EntryType::Regular {
             allowed.set(entry.size());
             let mut hasher = Hasher::default();
@@ -343,18 +307,6 @@ fn open<R: Read>(from: R) -> (tar::Archive<Metered<BufReader<R>>>, Rc<Cell<u64>>
         allowed: Rc::clone(&allowed),
     });
     (archive, allowed)
-}
-
-fn check_total(bytes: u64, limit: Option<(u64, &'static str)>) -> Result<(), Error> {
-    match limit {
-        Some((limit, name)) if bytes > limit => Err(Error::TooLarge {
-            what: "the unpacked content".into(),
-            bytes,
-            limit,
-            name,
-        }),
-        _ => Ok(()),
-    }
 }
 
 /// Returns an error if more bytes are read than allowed. Otherwise, a small compressed archive could fill the

@@ -33,13 +33,13 @@ use crate::nfs;
 pub(crate) const YOUNG_FOR: Duration = Duration::from_secs(3);
 
 /// An entry of a listing.
-#[derive(Debug, Clone)]
-pub(crate) struct Object {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Object {
     /// The path below the prefix of the store.
-    pub(crate) path: String,
-    pub(crate) bytes: u64,
-    /// By the clock of the store. In a bucket, it has whole seconds.
-    pub(crate) modified: SystemTime,
+    pub path: String,
+    pub bytes: u64,
+    /// The time of the last upload, by the clock of the store. In a bucket, it has whole seconds.
+    pub modified: SystemTime,
 }
 
 impl Object {
@@ -166,14 +166,9 @@ fn open_folder(folder: &FsPath) -> Result<Arc<dyn ObjectStore>, Error> {
 }
 
 impl Backend {
-    /// With `is_lazy`, a folder is not touched before the first request.
-    pub(crate) fn open(config: &StoreConfig, is_lazy: bool) -> Result<Self, Error> {
-        let problem = |problem: String| Error::Config {
-            url: config.shown_url(),
-            problem,
-        };
-        let url = config.url.trim_end_matches('/');
-        let with = |client, prefix| Self {
+    /// Returns a store with an open gate that signs no requests.
+    fn new(client: Client, url: &str, prefix: Path) -> Self {
+        Self {
             connection: Connection {
                 client,
                 gate: watch::Sender::default(),
@@ -185,7 +180,16 @@ impl Backend {
             url: url.to_owned(),
             writing: DigestLocks::default(),
             young: Mutex::default(),
+        }
+    }
+
+    /// With `is_lazy`, a folder is not touched before the first request.
+    pub(crate) fn open(config: &StoreConfig, is_lazy: bool) -> Result<Self, Error> {
+        let problem = |problem: String| Error::Config {
+            url: config.shown_url(),
+            problem,
         };
+        let url = config.url.trim_end_matches('/');
         if let Some(folder) = config.url.strip_prefix("file://") {
             if let Some(name) = config.options.keys().next() {
                 return Err(problem(format!(
@@ -202,13 +206,13 @@ impl Backend {
                 true => Client::Lazy(Arc::new((folder.to_owned(), OnceCell::new()))),
                 false => Client::Open(open_folder(folder)?),
             };
-            return Ok(with(client, Path::default()));
+            return Ok(Self::new(client, url, Path::default()));
         }
         let (bucket, prefix) = Bucket::open(config, true).map_err(problem)?;
         Ok(Self {
             signing: bucket.signing,
             authority: bucket.authority,
-            ..with(Client::Open(bucket.store), prefix)
+            ..Self::new(Client::Open(bucket.store), url, prefix)
         })
     }
 
@@ -233,18 +237,8 @@ impl Backend {
 
     /// Returns the same store without its gate, for the objects that identify it. It signs no requests.
     pub(crate) fn ungated(&self) -> Self {
-        Self {
-            connection: Connection {
-                gate: watch::Sender::default(),
-                ..self.connection.clone()
-            },
-            signing: None,
-            authority: None,
-            prefix: self.prefix.clone(),
-            url: self.url.clone(),
-            writing: DigestLocks::default(),
-            young: Mutex::default(),
-        }
+        let client = self.connection.client.clone();
+        Self::new(client, &self.url, self.prefix.clone())
     }
 
     /// Returns the folder of a `file://` store.
@@ -316,6 +310,14 @@ impl Backend {
         let store = self.store_with(object).await?;
         let get = async { store.get(&self.path(object)).await?.bytes().await };
         get.await.map_err(self.failed("read", object))
+    }
+
+    /// Does the same, but returns `None` if the object does not exist.
+    pub(crate) async fn find(&self, object: &str) -> Result<Option<Bytes>, Error> {
+        match self.get(object).await {
+            Err(Error::NotFound { .. }) => Ok(None),
+            read => read.map(Some),
+        }
     }
 
     pub(crate) async fn get_range(&self, object: &str, range: Range<u64>) -> Result<Bytes, Error> {

@@ -1,7 +1,5 @@
 //! References to blobs.
 
-use std::time::SystemTime;
-
 use serde::{Deserialize, Serialize};
 
 use crate::digest::{Digest, ParseDigestError};
@@ -25,6 +23,15 @@ pub struct BlobRef {
 }
 
 impl BlobRef {
+    #[must_use]
+    pub fn file(digest: Digest, bytes: u64) -> Self {
+        Self {
+            digest,
+            bytes,
+            kind: BlobKind::File,
+        }
+    }
+
     /// Creates a reference from the fields that other crates store.
     ///
     /// # Errors
@@ -45,15 +52,4 @@ impl BlobRef {
     pub fn is_directory(&self) -> bool {
         self.kind == BlobKind::Directory
     }
-}
-
-/// An entry of [`BlobStore::list`](crate::BlobStore::list).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BlobInfo {
-    pub digest: Digest,
-    /// That of its object, below the prefix of the store.
-    pub path: String,
-    pub bytes: u64,
-    /// The time of the last upload, by the clock of the store.
-    pub modified: SystemTime,
 }

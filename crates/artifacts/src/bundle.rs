@@ -16,7 +16,7 @@ use flate2::{Compression, GzBuilder};
 
 use crate::archive::{self, Links};
 use crate::digest::Digest;
-use crate::error::Error;
+use crate::error::{Error, check_size};
 use crate::project::{Index, PACKED_LIMIT, Project};
 use crate::temporary::TemporaryPath;
 
@@ -160,8 +160,8 @@ pub fn unpack(bytes: &[u8], into: &Path) -> Result<(), Error> {
 /// # Errors
 /// Those of [`unpack`].
 pub fn unpack_in_place(bytes: &[u8], into: &Path) -> Result<(), Error> {
-    check_size(bytes.len() as u64)?;
-    archive::unpack(decompress(bytes), into, Some(UNPACKED_LIMIT))
+    check_bundle_size(bytes)?;
+    archive::unpack(decompress(bytes), into, Some(UNPACKED_LIMIT), None)
 }
 
 /// The same for a download from a coordinator, which can have all files of a large project.
@@ -172,8 +172,8 @@ pub fn unpack_file(packed: &Path, into: &Path) -> Result<(), Error> {
     let mut file = BufReader::new(fs::File::open(packed).map_err(Error::io("open", packed))?);
     let start = file.fill_buf().map_err(Error::io("read", packed))?;
     match start.starts_with(&GZIP_MAGIC) {
-        true => archive::unpack(GzDecoder::new(file), into, Some(UNPACKED_LIMIT)),
-        false => archive::unpack(file, into, Some(PACKED_LIMIT)),
+        true => archive::unpack(GzDecoder::new(file), into, Some(UNPACKED_LIMIT), None),
+        false => archive::unpack(file, into, Some(PACKED_LIMIT), None),
     }
 }
 
@@ -183,7 +183,7 @@ pub fn unpack_file(packed: &Path, into: &Path) -> Result<(), Error> {
 /// [`Error::TooLarge`] above [`MAX_BUNDLE_BYTES`] or [`MAX_UNPACKED_BYTES`]; [`Error::Io`] if the bundle is
 /// damaged.
 pub fn digests(bytes: &[u8]) -> Result<BTreeMap<String, Digest>, Error> {
-    check_size(bytes.len() as u64)?;
+    check_bundle_size(bytes)?;
     archive::digests(decompress(bytes), UNPACKED_LIMIT)
 }
 
@@ -200,7 +200,7 @@ fn decompress(bytes: &[u8]) -> Box<dyn Read + '_> {
 /// # Errors
 /// [`Error::Mismatch`], or [`Error::TooLarge`] above [`MAX_BUNDLE_BYTES`].
 pub fn verify(expected: &Digest, bytes: &[u8]) -> Result<(), Error> {
-    check_size(bytes.len() as u64)?;
+    check_bundle_size(bytes)?;
     expected.expect(Digest::of(bytes), || "a coordinator".into())
 }
 
@@ -214,14 +214,7 @@ pub fn save(bytes: &[u8], file: &Path) -> Result<(), Error> {
     part.rename_to(file)
 }
 
-fn check_size(bytes: u64) -> Result<(), Error> {
-    if bytes > MAX_BUNDLE_BYTES {
-        return Err(Error::TooLarge {
-            what: "the bundle".into(),
-            bytes,
-            limit: MAX_BUNDLE_BYTES,
-            name: "MAX_BUNDLE_BYTES",
-        });
-    }
-    Ok(())
+fn check_bundle_size(bundle: &[u8]) -> Result<(), Error> {
+    let limit = (MAX_BUNDLE_BYTES, "MAX_BUNDLE_BYTES");
+    check_size("the bundle", bundle.len() as u64, limit)
 }

@@ -108,9 +108,8 @@ impl BlobStore {
     pub(crate) async fn await_deletions(&self, digests: &BTreeSet<Digest>) -> Result<(), Error> {
         let deadline = Instant::now() + WAIT_FOR;
         for (object, _) in self.announcements().await? {
-            let content = match self.backend.get(&object).await {
-                Err(Error::NotFound { .. }) => continue,
-                content => content?,
+            let Some(content) = self.backend.find(&object).await? else {
+                continue;
             };
             let (announced, _) = content.as_chunks::<32>();
             let is_concerned = announced

@@ -157,6 +157,6 @@ pub fn unpack_download(tar: &Path, only: Option<&Path>, target: &Path) -> Result
 fn unpack_beside(tar: impl Read, target: &Path) -> Result<TemporaryPath, Error> {
     let folder = TemporaryPath::beside(target)?;
     fs::create_dir(folder.path()).map_err(Error::io("create the folder", folder.path()))?;
-    archive::unpack(tar, folder.path(), None)?;
+    archive::unpack(tar, folder.path(), None, None)?;
     Ok(folder)
 }

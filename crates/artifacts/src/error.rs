@@ -1,5 +1,6 @@
 //! Errors, and blocking work that returns them.
 
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -158,6 +159,22 @@ impl Digest {
             actual,
             location: location(),
         })
+    }
+}
+
+/// A largest size in bytes, with its name for error messages.
+pub(crate) type Limit = (u64, &'static str);
+
+/// Returns [`Error::TooLarge`] above the limit.
+pub(crate) fn check_size(what: impl Display, bytes: u64, limit: Limit) -> Result<(), Error> {
+    match limit {
+        (limit, name) if bytes > limit => Err(Error::TooLarge {
+            what: what.to_string(),
+            bytes,
+            limit,
+            name,
+        }),
+        _ => Ok(()),
     }
 }
 

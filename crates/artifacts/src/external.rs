@@ -15,7 +15,7 @@ use object_store::{GetOptions, ObjectMeta, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 
 use crate::archive::{self, Links};
-use crate::blob::{BlobKind, BlobRef};
+use crate::blob::BlobRef;
 use crate::cache::Wanted;
 use crate::clouds::Bucket;
 use crate::config::StoreConfig;
@@ -125,6 +125,27 @@ impl External {
         Ok(Self::of_objects(url, &list(url, access).await?.1))
     }
 
+    /// Returns whether there is anything at a URL. An empty folder does not count.
+    ///
+    /// # Errors
+    /// [`Error::External`].
+    pub async fn exists(url: &str, access: &Access) -> Result<bool, Error> {
+        if !url.starts_with('/') {
+            return Ok(!find(url, access).await?.1.is_empty());
+        }
+        let url = url.to_owned();
+        blocking("list a folder", move || {
+            let exists = fs::exists(&url).map_err(|error| {
+                refused(
+                    &url,
+                    format!("{error}; correct the path, or its permissions"),
+                )
+            })?;
+            Ok(exists && Self::of_path(url)?.files > 0)
+        })
+        .await
+    }
+
     /// Returns the last part of the URL, as the name of a file.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -136,11 +157,7 @@ impl External {
     #[must_use]
     pub fn wanted(&self, scope: &str) -> Wanted {
         let digest = Digest::of(format!("{} {}", self.version, self.url).as_bytes());
-        let blob = BlobRef {
-            digest,
-            bytes: self.bytes,
-            kind: BlobKind::File,
-        };
+        let blob = BlobRef::file(digest, self.bytes);
         Wanted::new(&blob, self.name(), &format!("{scope} external"))
     }
 
@@ -367,6 +384,18 @@ impl Access {
 }
 
 async fn list(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
+    let found = find(url, access).await?;
+    match found.1.is_empty() {
+        true => Err(refused(
+            url,
+            "no object or folder has this name; correct the URL".to_owned(),
+        )),
+        false => Ok(found),
+    }
+}
+
+/// Does the same, but may return no objects.
+async fn find(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
     // Hadoop's name for the same scheme.
     let of_hadoop = url.strip_prefix("s3a://").map(|it| format!("s3://{it}"));
     let opened = access
@@ -450,13 +479,7 @@ async fn list(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
             .await
             .ok()
             .filter(|_| !url.ends_with('/'));
-        let found = found.ok_or_else(|| {
-            refused(
-                url,
-                "no object or folder has this name; correct the URL".to_owned(),
-            )
-        })?;
-        objects.insert(PathBuf::new(), found);
+        objects.extend(found.map(|it| (PathBuf::new(), it)));
     }
     Ok((bucket, objects))
 }

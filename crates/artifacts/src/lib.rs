@@ -62,7 +62,8 @@ mod upload;
 
 pub use archive::Links;
 pub use areas::{Area, Located};
-pub use blob::{BlobInfo, BlobKind, BlobRef};
+pub use backend::Object;
+pub use blob::{BlobKind, BlobRef};
 pub use cache::{Cache, Cached, Wanted, create_private, fetch_input};
 pub use collecting::{
     Catalog, Collector, Fact, Freed, Holder, Replaced, Saver, Spill, Usage, usage,

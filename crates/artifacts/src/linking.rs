@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::blob::{BlobKind, BlobRef};
+use crate::blob::BlobRef;
 use crate::download::hash_file;
 use crate::error::{Error, blocking};
 use crate::temporary::TemporaryPath;
@@ -30,15 +30,8 @@ impl Linkable {
         });
         let hash = blocking("hash a file", move || hash_file(&hashed));
         let ((), (digest, bytes)) = futures::try_join!(flush, hash)?;
-        let (path, kind) = (path.to_owned(), BlobKind::File);
-        Ok(Self {
-            path,
-            blob: BlobRef {
-                digest,
-                bytes,
-                kind,
-            },
-        })
+        let (path, blob) = (path.to_owned(), BlobRef::file(digest, bytes));
+        Ok(Self { path, blob })
     }
 
     /// Gives the file a second name: its path in the store. This is durable when it returns.

@@ -35,10 +35,11 @@ impl BlobStore {
     }
 
     async fn read_list_at(&self, object: &str) -> Result<Option<PieceList>, Error> {
-        match self.backend.get(object).await {
-            Ok(bytes) => blocking("read a list", move || PieceList::decode(&bytes).map(Some)).await,
-            Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(error),
+        match self.backend.find(object).await? {
+            Some(bytes) => {
+                blocking("read a list", move || PieceList::decode(&bytes).map(Some)).await
+            }
+            None => Ok(None),
         }
     }
 

@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt};
 
 use crate::backend::Object;
-use crate::error::Error;
+use crate::error::{Error, check_size};
 use crate::store::BlobStore;
 
 /// The largest segment that can be appended, in bytes.
@@ -116,14 +116,9 @@ impl LogStore {
         if bytes.is_empty() {
             return Ok(());
         }
-        if bytes.len() > MAX_SEGMENT_BYTES {
-            return Err(Error::TooLarge {
-                what: format!("a log segment of {}/{}", key.run, key.step),
-                bytes: bytes.len() as u64,
-                limit: MAX_SEGMENT_BYTES as u64,
-                name: "MAX_SEGMENT_BYTES",
-            });
-        }
+        let what = format!("a log segment of {}/{}", key.run, key.step);
+        let limit = (MAX_SEGMENT_BYTES as u64, "MAX_SEGMENT_BYTES");
+        check_size(what, bytes.len() as u64, limit)?;
         let object = format!("{}/{offset:020}", folder(key)?);
         let backend = &self.store.backend;
         if backend.create(&object, bytes.clone()).await? {
@@ -223,8 +218,7 @@ impl LogStore {
     /// # Errors
     /// [`Error::Name`], or an error of the store.
     pub async fn list(&self, run: &str) -> Result<Vec<LogInfo>, Error> {
-        let folder = format!("{FOLDER}/{}", encode("run", run)?);
-        self.list_folder(&folder).await
+        self.list_folder(&run_folder(run)?).await
     }
 
     /// Lists all streams of the task of `key`.
@@ -316,8 +310,8 @@ impl LogStore {
         attempt: u32,
     ) -> Result<bool, Error> {
         let folder = format!(
-            "{FOLDER}/{}/{}/{}",
-            encode("run", run)?,
+            "{}/{}/{}",
+            run_folder(run)?,
             encode("step", step)?,
             encode("iteration", iteration)?,
         );
@@ -339,7 +333,7 @@ impl LogStore {
     /// # Errors
     /// [`Error::Name`], or an error of the store. It can then be called again for the rest.
     pub async fn delete_run(&self, run: &str) -> Result<u64, Error> {
-        let folder = format!("{FOLDER}/{}", encode("run", run)?);
+        let folder = run_folder(run)?;
         let backend = &self.store.backend;
         let objects: Vec<Object> = backend.list(&folder, None).try_collect().await?;
         for object in &objects {
@@ -367,14 +361,19 @@ impl LogStore {
     }
 }
 
+/// Returns the folder with the logs, reports and summaries of a run.
+pub(crate) fn run_folder(run: &str) -> Result<String, Error> {
+    Ok(format!("{FOLDER}/{}", encode("run", run)?))
+}
+
 pub(crate) fn folder(key: &LogKey) -> Result<String, Error> {
     let rank = match key.rank {
         0 => String::new(),
         rank => format!("-{rank:06}"),
     };
     Ok(format!(
-        "{FOLDER}/{}/{}/{}/{:06}{rank}/{}",
-        encode("run", &key.run)?,
+        "{}/{}/{}/{:06}{rank}/{}",
+        run_folder(&key.run)?,
         encode("step", &key.step)?,
         encode("iteration", &key.iteration)?,
         key.attempt,

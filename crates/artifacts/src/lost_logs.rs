@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use futures::TryStreamExt;
 
 use crate::error::Error;
-use crate::logs::{FOLDER, LogStore, decode, encode};
+use crate::logs::{FOLDER, LogStore, decode, run_folder};
 use crate::summaries::SUMMARIES;
 
 impl LogStore {
@@ -35,19 +35,16 @@ impl LogStore {
         known: &BTreeSet<(String, String, u32)>,
         to: &str,
     ) -> Result<usize, Error> {
-        let (backend, folder) = (
-            &self.store.backend,
-            format!("{FOLDER}/{}", encode("run", run)?),
-        );
+        let (backend, folder) = (&self.store.backend, run_folder(run)?);
         let objects: Vec<_> = backend.list(&folder, None).try_collect().await?;
         let mut moved = BTreeSet::new();
         for path in objects.into_iter().map(|object| object.path) {
             if let Some(attempt) = attempt_of(&path).filter(|it| !known.contains(it)) {
-                match backend.get(&path).await {
+                let Some(content) = backend.find(&path).await? else {
                     // Another node is restored at the same time.
-                    Err(Error::NotFound { .. }) => continue,
-                    read => backend.put(&format!("{to}/{path}"), read?).await?,
-                }
+                    continue;
+                };
+                backend.put(&format!("{to}/{path}"), content).await?;
                 backend.delete(&path).await?;
                 moved.insert(attempt);
             }

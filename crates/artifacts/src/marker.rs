@@ -77,9 +77,8 @@ impl BlobStore {
         &self,
         object: &str,
     ) -> Result<Option<T>, Error> {
-        let bytes = match self.backend.ungated().get(object).await {
-            Err(Error::NotFound { .. }) => return Ok(None),
-            read => read?,
+        let Some(bytes) = self.backend.ungated().find(object).await? else {
+            return Ok(None);
         };
         serde_json::from_slice(&bytes).map_err(|error| Error::Config {
             url: self.backend.location(object),

@@ -42,10 +42,7 @@ impl LogStore {
     /// [`Error::Name`], or an error of the store.
     pub async fn report_file(&self, key: &LogKey, file: &str) -> Result<Option<Bytes>, Error> {
         let (_, object) = place(key, file)?;
-        match self.store.backend.get(&object).await {
-            Err(Error::NotFound { .. }) => Ok(None),
-            read => read.map(Some),
-        }
+        self.store.backend.find(&object).await
     }
 }
 

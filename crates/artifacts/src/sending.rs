@@ -11,7 +11,7 @@ use crate::archive::Links;
 use crate::blob::BlobRef;
 use crate::cutting::Content;
 use crate::digest::Digest;
-use crate::error::{Error, blocking};
+use crate::error::{Error, blocking, check_size};
 use crate::pieces::{MAX_LIST_BYTES, PIECE_BYTES, Piece, PieceList};
 
 /// An upload starts again this often if pieces are missing at its end.
@@ -77,14 +77,8 @@ async fn send_pieces(sink: &impl BlobSink, content: &Arc<Content>) -> Result<Blo
     let files: Vec<_> = files.map(|part| whole.files.slice_ref(part)).collect();
     let files = put_all(sink, futures::stream::iter(files)).await?;
     let list = PieceList { content, files }.encode();
-    if list.len() > MAX_LIST_BYTES {
-        return Err(Error::TooLarge {
-            what: "the list of its pieces".to_owned(),
-            bytes: list.len() as u64,
-            limit: MAX_LIST_BYTES as u64,
-            name: "an artifact has at most 2 to 5 TB",
-        });
-    }
+    let limit = (MAX_LIST_BYTES as u64, "an artifact has at most 2 to 5 TB");
+    check_size("the list of its pieces", list.len() as u64, limit)?;
     sink.put_list(&whole.blob, list).await.map(|()| whole.blob)
 }
 

@@ -9,12 +9,12 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 
 use crate::backend::{Backend, Object};
-use crate::blob::{BlobInfo, BlobKind, BlobRef};
+use crate::blob::BlobRef;
 use crate::config::StoreConfig;
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::recent::RecentLists;
-use crate::upload::{self, PendingUpload};
+use crate::upload;
 
 pub(crate) const BLOBS: &str = "blobs/sha256";
 pub(crate) const LISTS: &str = "lists/sha256";
@@ -161,25 +161,7 @@ impl BlobStore {
         self.backend
             .unless_young(&object, digest, size, put)
             .await?;
-        Ok(BlobRef {
-            digest,
-            bytes: size,
-            kind: BlobKind::File,
-        })
-    }
-
-    /// Stores a file or a directory. It is durable when this returns. After an error, nothing is stored.
-    ///
-    /// # Errors
-    /// [`Error::Changed`] if the content has changed since its digest was computed; an error of the file
-    /// system or of the store.
-    pub async fn put(&self, pending: &PendingUpload) -> Result<(), Error> {
-        let blob = pending.blob();
-        let put = self.receive(&blob.digest, blob.bytes, pending.stream());
-        match put.await {
-            Err(Error::Mismatch { .. } | Error::TooLarge { .. }) => Err(pending.changed()),
-            done => done,
-        }
+        Ok(BlobRef::file(digest, size))
     }
 
     /// Stores the content of a stream, which must have this digest and length. It is durable when this
@@ -269,7 +251,7 @@ impl BlobStore {
     }
 
     /// Lists the blobs, pieces and lists of all areas in no order. The 64 digits of each start with `prefix`.
-    pub fn list(&self, prefix: &str) -> BoxStream<'static, Result<BlobInfo, Error>> {
+    pub fn list(&self, prefix: &str) -> BoxStream<'static, Result<(Digest, Object), Error>> {
         self.list_in(BLOBS, prefix)
             .chain(self.list_in(LISTS, prefix))
             .boxed()
@@ -279,7 +261,7 @@ impl BlobStore {
         &self,
         top: &'static str,
         prefix: &str,
-    ) -> BoxStream<'static, Result<BlobInfo, Error>> {
+    ) -> BoxStream<'static, Result<(Digest, Object), Error>> {
         let folder = match prefix.get(..2) {
             Some(first) => format!("{top}/{first}"),
             None => top.to_owned(),
@@ -288,15 +270,9 @@ impl BlobStore {
         self.backend
             .list(&folder, None)
             .try_filter_map(move |object| {
-                let blob = Self::parse(top, &object.path)
-                    .filter(|(digest, _)| digest.to_hex().starts_with(&prefix))
-                    .map(|(digest, _)| BlobInfo {
-                        digest,
-                        path: object.path.clone(),
-                        bytes: object.bytes,
-                        modified: object.modified,
-                    });
-                std::future::ready(Ok(blob))
+                let digest = Self::parse(top, &object.path).map(|it| it.0);
+                let wanted = digest.filter(|it| it.to_hex().starts_with(&prefix));
+                std::future::ready(Ok(wanted.map(|it| (it, object))))
             })
             .boxed()
     }

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 
 use crate::error::Error;
-use crate::logs::{FOLDER, LogKey, LogStore, decode, encode};
+use crate::logs::{LogKey, LogStore, decode, encode, run_folder};
 
 /// No step has this name after [`encode`].
 pub(crate) const SUMMARIES: &str = "=summaries";
 
 fn folder(run: &str) -> Result<String, Error> {
-    Ok(format!("{FOLDER}/{}/{SUMMARIES}", encode("run", run)?))
+    Ok(format!("{}/{SUMMARIES}", run_folder(run)?))
 }
 
 fn object(key: &LogKey) -> Result<String, Error> {

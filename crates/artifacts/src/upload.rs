@@ -1,24 +1,22 @@
-//! Uploads of files and directories as one object, which every release can read. See `sending.rs` for pieces.
+//! The digest of a file or directory before its upload, and the writing of one object. See `sending.rs` for pieces.
 //!
-//! The content is read twice: first for its digest, which is its name in the store, and then to be sent. The
-//! receiver hashes it again. If the two digests differ, nothing appears in the store. An upload needs no
-//! temporary file on the sender's disk, and holds at most two parts in memory.
+//! The receiver of an object hashes its content. If that is not the announced digest, nothing appears in the
+//! store. The receiver holds at most two parts in memory.
 
 use std::fs::File;
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
-use futures::stream::{BoxStream, FusedStream};
+use futures::stream::FusedStream;
 use futures::{Stream, StreamExt};
 use object_store::{ObjectStoreExt, WriteMultipart};
-use tokio::sync::mpsc;
 
 use crate::archive::{self, Links};
 use crate::backend::Backend;
 use crate::blob::{BlobKind, BlobRef};
 use crate::digest::Digest;
-use crate::error::{Error, blocking};
+use crate::error::{Error, blocking, check_size};
 use crate::hashing::{BLOCK_BYTES, BackgroundHasher, Hasher, next_block};
 
 /// The smallest part that S3 accepts: <https://docs.aws.amazon.com/AmazonS3/latest/userguide/qfacts.html>.
@@ -32,7 +30,6 @@ const PARALLEL_PARTS: usize = 2;
 #[derive(Debug, Clone)]
 pub struct PendingUpload {
     path: PathBuf,
-    links: Links,
     blob: BlobRef,
 }
 
@@ -47,20 +44,23 @@ impl PendingUpload {
         let path = path.to_owned();
         blocking("hash a file", move || {
             let meta = std::fs::metadata(&path).map_err(Error::io("read", &path))?;
+            let mut hasher = Hasher::default();
             let kind = if meta.is_dir() {
+                archive::pack(&path, &archive::walk(&path, links)?, links, &mut hasher)?;
                 BlobKind::Directory
             } else {
+                let file = File::open(&path).map_err(Error::io("open", &path))?;
+                let mut file = BufReader::with_capacity(BLOCK_BYTES, file);
+                io::copy(&mut file, &mut hasher).map_err(Error::io("read", &path))?;
                 BlobKind::File
             };
-            let mut hasher = Hasher::default();
-            write_content(&path, kind, links, &mut hasher)?;
             let (digest, bytes) = hasher.finish();
             let blob = BlobRef {
                 digest,
                 bytes,
                 kind,
             };
-            Ok(Self { path, links, blob })
+            Ok(Self { path, blob })
         })
         .await
     }
@@ -83,89 +83,6 @@ impl PendingUpload {
             path: self.path.clone(),
         }
     }
-
-    /// Reads the content again. The receiver verifies it.
-    pub fn stream(&self) -> BoxStream<'static, Result<Bytes, Error>> {
-        let (sender, blocks) = mpsc::channel(2);
-        let Self { path, links, blob } = self.clone();
-        let reading = tokio::task::spawn_blocking(move || {
-            let mut writer = BlockWriter {
-                sender,
-                block: BytesMut::with_capacity(BLOCK_BYTES),
-            };
-            write_content(&path, blob.kind, links, &mut writer)?;
-            writer.send().map_err(Error::io("read", &path))
-        });
-        let blocks = futures::stream::unfold(blocks, |mut blocks| async move {
-            let block = blocks.recv().await?;
-            Some((Ok(block), blocks))
-        });
-        // If the thread failed, its error is the last item of the stream.
-        let error = futures::stream::once(reading).filter_map(|read| async move {
-            match read {
-                Ok(Ok(())) => None,
-                Ok(Err(error)) => Some(Err(error)),
-                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                Err(_) => Some(Err(Error::Cancelled {
-                    action: "read a file",
-                })),
-            }
-        });
-        blocks.chain(error).boxed()
-    }
-}
-
-fn write_content<W: Write>(
-    path: &Path,
-    kind: BlobKind,
-    links: Links,
-    to: &mut W,
-) -> Result<(), Error> {
-    match kind {
-        BlobKind::File => {
-            let file = File::open(path).map_err(Error::io("open", path))?;
-            let mut file = BufReader::with_capacity(BLOCK_BYTES, file);
-            io::copy(&mut file, to).map_err(Error::io("read", path))?;
-        }
-        BlobKind::Directory => {
-            archive::pack(path, &archive::walk(path, links)?, links, to)?;
-        }
-    }
-    Ok(())
-}
-
-/// Sends the bytes that are written to it as blocks.
-struct BlockWriter {
-    sender: mpsc::Sender<Bytes>,
-    block: BytesMut,
-}
-
-impl Write for BlockWriter {
-    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
-        let taken = buf.len().min(BLOCK_BYTES - self.block.len());
-        self.block.extend_from_slice(&buf[..taken]);
-        if self.block.len() == BLOCK_BYTES {
-            self.send()?;
-        }
-        Ok(taken)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(()) // only full blocks are sent before the end
-    }
-}
-
-impl BlockWriter {
-    fn send(&mut self) -> io::Result<()> {
-        let next = BytesMut::with_capacity(BLOCK_BYTES);
-        let block = std::mem::replace(&mut self.block, next).freeze();
-        if block.is_empty() {
-            return Ok(());
-        }
-        self.sender
-            .blocking_send(block)
-            .map_err(|_| io::Error::other("the upload was cancelled"))
-    }
 }
 
 /// Content that must have the announced digest and length.
@@ -183,14 +100,8 @@ impl<S: FusedStream<Item = Result<Bytes, Error>> + Unpin> Announced<S> {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if let Some(block) = next_block(&mut self.content).await? {
             self.received += block.len() as u64;
-            if self.received > self.bytes {
-                return Err(Error::TooLarge {
-                    what: self.location.clone(),
-                    bytes: self.received,
-                    limit: self.bytes,
-                    name: "the announced length",
-                });
-            }
+            let limit = (self.bytes, "the announced length");
+            check_size(&self.location, self.received, limit)?;
             self.hasher.write(block.clone()).await?;
             return Ok(Some(block));
         }

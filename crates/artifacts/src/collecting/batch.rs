@@ -31,7 +31,7 @@ pub(super) struct Garbage {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Why {
+pub(super) enum Why {
     Checkpoint,
     /// It was uploaded before this time.
     Old(SystemTime),
@@ -42,18 +42,6 @@ enum Why {
 }
 
 impl Garbage {
-    pub(super) fn checkpoint(blob: Blob) -> Self {
-        Self::new(blob, Why::Checkpoint)
-    }
-
-    pub(super) fn old(blob: Blob, before: SystemTime) -> Self {
-        Self::new(blob, Why::Old(before))
-    }
-
-    pub(super) fn idle(blob: Blob, before: SystemTime) -> Self {
-        Self::new(blob, Why::Idle(before))
-    }
-
     /// Returns a piece that is garbage unless it was uploaded after its list.
     pub(super) fn piece(digest: Digest, path: String, listed_at: SystemTime) -> Self {
         let mut blob = Blob::new(digest);
@@ -69,18 +57,12 @@ impl Garbage {
         Self::new(blob, Why::Piece)
     }
 
-    fn new(
-        Blob {
-            digest, objects, ..
-        }: Blob,
-        why: Why,
-    ) -> Self {
-        let has_copy = false;
+    pub(super) fn new(blob: Blob, why: Why) -> Self {
         Self {
-            digest,
-            objects,
+            digest: blob.digest,
+            objects: blob.objects,
             why,
-            has_copy,
+            has_copy: false,
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt};
 
-use super::batch::{self, Batch, Garbage};
+use super::batch::{self, Batch, Garbage, Why};
 use super::labels::{Label, Saver};
 use super::spill::Spill;
 use super::survey::Blob;
@@ -85,9 +85,8 @@ impl Collector<'_> {
         let (mut savers, mut newest) = (BTreeMap::new(), BTreeMap::<String, u32>::new());
         for (digest, labels) in &replaced.0 {
             let [label] = &labels[..] else { continue };
-            let content = match self.store.blobs.backend.get(&label.path).await {
-                Err(Error::NotFound { .. }) => continue,
-                content => content?,
+            let Some(content) = self.store.blobs.backend.find(&label.path).await? else {
+                continue;
             };
             if let Ok(saver) = serde_json::from_slice::<Saver>(&content) {
                 let number = newest.entry(saver.task.clone()).or_default();
@@ -127,7 +126,7 @@ impl Collector<'_> {
         while let Some(blob) = found.try_next().await? {
             self.remove_labels(blob.stale_labels()).await?;
             if blob.is_checkpoint() {
-                batch.add(Garbage::checkpoint(blob)).await?;
+                batch.add(Garbage::new(blob, Why::Checkpoint)).await?;
             }
         }
         batch.finish().await

@@ -28,7 +28,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 
-use self::batch::{Batch, Garbage};
+use self::batch::{Batch, Garbage, Why};
 pub use self::checkpoints::Replaced;
 pub use self::labels::Saver;
 pub use self::spill::Spill;
@@ -110,13 +110,13 @@ impl Collector<'_> {
                     continue;
                 }
                 if blob.is_checkpoint() {
-                    batch.add(Garbage::checkpoint(blob)).await?;
+                    batch.add(Garbage::new(blob, Why::Checkpoint)).await?;
                 } else if blob
                     .objects
                     .iter()
                     .all(|it| it.modified < before && !it.can_be_skipped)
                 {
-                    batch.add(Garbage::old(blob, before)).await?;
+                    batch.add(Garbage::new(blob, Why::Old(before))).await?;
                 }
             }
         }
@@ -153,7 +153,7 @@ impl Collector<'_> {
                     () if blob.objects.iter().any(|it| it.modified > before) => {
                         others.push(blob.digest)
                     }
-                    () => batch.add(Garbage::idle(blob, before)).await?,
+                    () => batch.add(Garbage::new(blob, Why::Idle(before))).await?,
                 }
             }
             if !idle.is_empty() || !others.is_empty() {

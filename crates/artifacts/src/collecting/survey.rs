@@ -12,7 +12,6 @@ use super::labels::{Label, label_of};
 use super::spill::Spill;
 use super::{Catalog, Fact, Holder};
 use crate::backend::{Object, YOUNG_FOR};
-use crate::blob::BlobInfo;
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::pieces::PieceList;
@@ -184,26 +183,8 @@ impl Survey {
             while let Some((digest, label)) = labels.try_next().await? {
                 survey.items.push(digest, Item::Label(index, label)).await?;
             }
-            let describe = move |BlobInfo {
-                                     digest,
-                                     path,
-                                     bytes,
-                                     modified,
-                                 }| async move {
-                Ok((
-                    digest,
-                    blobs
-                        .describe(
-                            index,
-                            Object {
-                                path,
-                                bytes,
-                                modified,
-                            },
-                            now,
-                        )
-                        .await?,
-                ))
+            let describe = move |(digest, object): (Digest, Object)| async move {
+                Ok((digest, blobs.describe(index, object, now).await?))
             };
             let mut objects = blobs
                 .list("")

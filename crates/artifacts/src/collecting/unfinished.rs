@@ -47,11 +47,8 @@ impl BlobStore {
             if self.is_announced(&path[FOLDER.len() + 1..]).await? {
                 continue;
             }
-            match self.backend.get(&path).await {
-                Err(Error::NotFound { .. }) => {}
-                content => {
-                    found.push((path, serde_json::from_slice(&content?).unwrap_or_default()))
-                }
+            if let Some(content) = self.backend.find(&path).await? {
+                found.push((path, serde_json::from_slice(&content).unwrap_or_default()));
             }
         }
         Ok(found)

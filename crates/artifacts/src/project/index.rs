@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::archive;
-use crate::blob::{BlobKind, BlobRef};
+use crate::blob::BlobRef;
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::pieces::Piece;
@@ -114,11 +114,7 @@ impl Part {
     /// Returns its name and size for a cache. No store has this blob.
     #[must_use]
     pub fn as_cached(&self) -> BlobRef {
-        BlobRef {
-            digest: self.key(),
-            bytes: self.bytes(),
-            kind: BlobKind::File,
-        }
+        BlobRef::file(self.key(), self.bytes())
     }
 
     /// Adds the files of a downloaded part to a folder, and returns their paths in it. Blocks the thread.
@@ -128,7 +124,7 @@ impl Part {
     pub fn unpack(downloaded: &Path, into: &Path) -> Result<Vec<PathBuf>, Error> {
         let tar = File::open(downloaded).map_err(Error::io("open", downloaded))?;
         let mut files = Vec::new();
-        archive::unpack_entries(tar, into, Some(PACKED_LIMIT), Some(&mut files))?;
+        archive::unpack(tar, into, Some(PACKED_LIMIT), Some(&mut files))?;
         Ok(files)
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::index::{HEADER_BYTES, Index, PACKED_LIMIT, Part};
 use crate::archive;
-use crate::blob::{BlobKind, BlobRef};
+use crate::blob::BlobRef;
 use crate::digest::Digest;
 use crate::download::{BlobSource, BlockReader};
 use crate::error::{Error, blocking};
@@ -122,12 +122,7 @@ impl Part {
     pub async fn fetch(&self, source: &impl BlobSource, path: PathBuf) -> Result<(), Error> {
         let mut downloads = Vec::new();
         for &Piece { digest, bytes } in &self.0 {
-            let blob = BlobRef {
-                digest,
-                bytes,
-                kind: BlobKind::File,
-            };
-            downloads.push(download(source, blob));
+            downloads.push(download(source, BlobRef::file(digest, bytes)));
         }
         let mut downloads = futures::stream::iter(downloads).buffered(READS);
         while let Some(chunk) = downloads.next().await {

@@ -8,7 +8,7 @@ use super::Store;
 use crate::areas::Area;
 use crate::backend::Object;
 use crate::error::Error;
-use crate::logs::{FOLDER, LogStore, encode};
+use crate::logs::{FOLDER, LogStore, run_folder};
 use crate::store::{BLOBS, BlobStore, LISTS};
 
 /// The name of the object that confines the logs of a run begins with this. Its regions follow, as in the name of an area.
@@ -33,11 +33,7 @@ impl LogStore {
         if regions.is_empty() {
             return Ok(());
         }
-        let mark = format!(
-            "{FOLDER}/{}/{}",
-            encode("run", run)?,
-            Area::name(MARK, regions)
-        );
+        let mark = format!("{}/{}", run_folder(run)?, Area::name(MARK, regions));
         match self.store.backend.size(&mark).await? {
             Some(_) => Ok(()),
             None => self.store.backend.put(&mark, "confined".into()).await,

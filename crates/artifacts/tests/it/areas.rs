@@ -32,7 +32,7 @@ pub(crate) async fn check(store: &BlobStore) {
 
     let listed: Vec<_> = store.list(&digest.to_hex()).try_collect().await.unwrap();
     assert_eq!(listed.len(), 3);
-    let newest = listed.iter().map(|it| it.modified).max().unwrap();
+    let newest = listed.iter().map(|it| it.1.modified).max().unwrap();
     let later = newest + std::time::Duration::from_secs(1);
     assert!(crate::common::delete_unchanged(store, &digest, later).await);
     assert!(!finds("a", "b").await);

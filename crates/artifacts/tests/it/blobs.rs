@@ -4,7 +4,7 @@ use std::fs;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use meson_artifacts::{BlobInfo, BlobKind, BlobRef, BlobStore, Digest, Error, StoreConfig, fetch};
+use meson_artifacts::{BlobKind, BlobRef, BlobStore, Digest, Error, StoreConfig, fetch};
 
 use crate::common::{Fixture, fixture, model_folder, noise, read, tree, upload, write};
 
@@ -29,7 +29,7 @@ async fn stored_bytes_can_be_read_and_deleted() {
         "blobs/sha256/ab/cdef…"
     );
 
-    let info = fixture.store.list("").try_next().await.unwrap().unwrap();
+    let (_, info) = fixture.store.list("").try_next().await.unwrap().unwrap();
     let deleted = crate::common::delete_unchanged(&fixture.store, &blob.digest, info.modified);
     assert!(deleted.await);
     let deleted = crate::common::delete_unchanged(&fixture.store, &blob.digest, info.modified);
@@ -61,18 +61,18 @@ async fn a_new_upload_protects_a_blob_from_deletion() {
         let mut found = fixture.store.list(&blob.digest.to_hex());
         found.try_next().await.unwrap().unwrap()
     };
-    let blob = put().await;
+    let (digest, blob) = put().await;
     let old = blob.modified - std::time::Duration::from_secs(36_000);
     let file = fs::File::options()
         .write(true)
-        .open(fixture.blob(&blob.digest))
+        .open(fixture.blob(&digest))
         .unwrap();
     file.set_modified(old).unwrap();
     put().await;
-    assert!(!crate::common::delete_unchanged(&fixture.store, &blob.digest, old).await);
-    let now = put().await.modified;
-    assert!(crate::common::delete_unchanged(&fixture.store, &blob.digest, now).await);
-    assert_eq!(fixture.store.size(&blob.digest).await.unwrap(), None);
+    assert!(!crate::common::delete_unchanged(&fixture.store, &digest, old).await);
+    let now = put().await.1.modified;
+    assert!(crate::common::delete_unchanged(&fixture.store, &digest, now).await);
+    assert_eq!(fixture.store.size(&digest).await.unwrap(), None);
 }
 
 #[tokio::test]
@@ -201,7 +201,7 @@ async fn the_same_content_can_be_stored_concurrently() {
     for n in 0..8 {
         assert!(fs::read(fixture.path(&format!("out/{n}"))).unwrap() == content);
     }
-    let listed: Vec<BlobInfo> = fixture.store.list("").try_collect().await.unwrap();
+    let listed: Vec<_> = fixture.store.list("").try_collect().await.unwrap();
     assert_eq!(listed.len(), 1);
     let folder = fixture.blob(&blobs[0].digest).parent().unwrap().to_owned();
     assert_eq!(
@@ -226,8 +226,8 @@ async fn blobs_are_listed_by_prefix() {
     // Other files are ignored.
     fs::write(fixture.path("store/blobs/sha256/README"), "hello").unwrap();
     for prefix in ["", "a", "ab", "0", "f0", "abc"] {
-        let listed: Vec<BlobInfo> = fixture.store.list(prefix).try_collect().await.unwrap();
-        let mut listed: Vec<_> = listed.iter().map(|blob| blob.digest).collect();
+        let listed: Vec<_> = fixture.store.list(prefix).try_collect().await.unwrap();
+        let mut listed: Vec<_> = listed.iter().map(|(digest, _)| *digest).collect();
         listed.sort_unstable();
         let mut wanted = digests.clone();
         wanted.retain(|digest| digest.to_hex().starts_with(prefix));
@@ -246,7 +246,7 @@ async fn storing_a_missing_file_fails() {
     upload(&fixture.store, &fixture.path("nowhere"))
         .await
         .unwrap_err();
-    let listed: Vec<BlobInfo> = fixture.store.list("").try_collect().await.unwrap();
+    let listed: Vec<_> = fixture.store.list("").try_collect().await.unwrap();
     assert_eq!(listed, []);
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -11,7 +12,8 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use meson_artifacts::{
-    BlobRef, BlobStore, Catalog, Collector, Digest, Error, Fact, PendingUpload, StoreConfig, Stores,
+    BlobRef, BlobSink, BlobStore, Catalog, Collector, Digest, Error, Fact, Links, PendingUpload,
+    StoreConfig, Stores, send,
 };
 use tempfile::TempDir;
 
@@ -42,11 +44,46 @@ impl Fixture {
     }
 }
 
-/// Stores a file or a directory.
+/// Joins the pieces of an upload.
+#[derive(Default)]
+struct Joined(Mutex<Vec<u8>>);
+
+impl BlobSink for Joined {
+    fn parallel(&self) -> usize {
+        1
+    }
+
+    fn begin(&self, _: u64) {}
+
+    async fn put(&self, _: Digest, content: Bytes) -> Result<(), Error> {
+        self.0.lock().unwrap().extend_from_slice(&content);
+        Ok(())
+    }
+
+    async fn put_piece(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
+        self.put(digest, content).await
+    }
+
+    async fn put_list(&self, _: &BlobRef, _: Bytes) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
+/// Stores a file or a directory as one object.
 pub(crate) async fn upload(store: &BlobStore, path: &Path) -> Result<BlobRef, Error> {
-    let pending = PendingUpload::read(path, meson_artifacts::Links::Keep).await?;
-    store.put(&pending).await?;
-    Ok(pending.blob())
+    let blob = PendingUpload::read(path, Links::Keep).await?.blob();
+    let joined = Joined::default();
+    send(&joined, path, Links::Keep).await?;
+    let mut content = joined.0.into_inner().unwrap();
+    // The list of the files of a directory follows its content.
+    content.truncate(blob.bytes as usize);
+    let blocks: Vec<Result<Bytes, Error>> = content
+        .chunks(1 << 20)
+        .map(|it| Ok(Bytes::copy_from_slice(it)))
+        .collect();
+    let blocks = futures::stream::iter(blocks);
+    store.receive(&blob.digest, blob.bytes, blocks).await?;
+    Ok(blob)
 }
 
 /// Returns `None` if NFS has deleted a folder during a request. Meson repeats such a request. Any other error fails the test.

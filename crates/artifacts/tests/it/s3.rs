@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use meson_artifacts::{BlobInfo, BlobStore, Digest, Error, StoreConfig, fetch};
+use meson_artifacts::{BlobStore, Digest, Error, StoreConfig, fetch};
 use meson_tests::s3::S3;
 use tempfile::TempDir;
 
@@ -52,15 +52,15 @@ async fn blobs_in_s3_are_restored() {
         tree(&folder.path().join("model"))
     );
 
-    let listed: Vec<BlobInfo> = store
+    let listed: Vec<_> = store
         .list(&small.digest.to_hex()[..5])
         .try_collect()
         .await
         .unwrap();
     assert_eq!(listed.len(), 1);
-    let before = listed[0].modified - Duration::from_secs(3600);
+    let before = listed[0].1.modified - Duration::from_secs(3600);
     assert!(!crate::common::delete_unchanged(&store, &blob.digest, before).await);
-    let now = listed[0].modified + Duration::from_secs(3600);
+    let now = listed[0].1.modified + Duration::from_secs(3600);
     assert!(crate::common::delete_unchanged(&store, &blob.digest, now).await);
     let error = fetch(&store, &blob, &folder.path().join("gone"))
         .await
