@@ -1,9 +1,11 @@
-//! The message with which the function of a dynamic workflow calls steps, and reads their results.
+//! The messages with which a dynamic function calls steps, and with which an attempt reads the results of others.
 
 use std::collections::BTreeMap;
 
+use meson_core::run::Gathered;
 use meson_core::run::calls::Page;
 use meson_core::run::journal::Request;
+use meson_core::run::pages::ResultsPage;
 use serde::{Deserialize, Serialize};
 
 use crate::token::Secret;
@@ -31,5 +33,22 @@ pub struct Exchange {
 pub struct Answer {
     pub page: Page,
     /// Permissions to read the files in its results, by their digests.
+    pub grants: BTreeMap<String, Secret>,
+}
+
+/// The body of `POST /v1/tasks/{task}/results`. The response is [`Results`], or null without a valid grant.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ReadResults {
+    pub of: Gathered,
+    /// For [`Gathered::id`].
+    pub grant: Secret,
+    /// The first iteration of the page.
+    pub first: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Results {
+    pub page: ResultsPage,
+    /// For the artifacts and the references in the page.
     pub grants: BTreeMap<String, Secret>,
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::ids::{Attempt, IterPath, RunId, TaskId};
 use meson_core::run::judge::Sight;
-use meson_core::run::{LaunchKind, LaunchSpec};
+use meson_core::run::{LaunchKind, LaunchSpec, Role};
 use meson_core::units::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -62,13 +62,13 @@ pub fn program() -> LaunchKind {
 
 /// Makes a check of the description of a [`task`].
 pub fn ask(spec: &mut LaunchSpec, paths: &[String]) {
-    NAME.clone_into(&mut spec.function);
+    spec.role = Role::Check;
     spec.inputs.insert(PATHS.to_owned(), json!(paths));
 }
 
 #[must_use]
 pub fn is_check(spec: &LaunchSpec) -> bool {
-    spec.task.step == NAME && spec.function == NAME
+    spec.role == Role::Check
 }
 
 #[must_use]

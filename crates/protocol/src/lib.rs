@@ -14,10 +14,11 @@
 //!   [`origin`]: rejects requests of foreign web pages.
 //! * [`backup`]: the folder of a backup. [`notification`]: messages to people and other programs.
 //! * [`machine_file`]: what a machine needs to become a coordinator. [`agent_files`]: the folders of executors.
+//! * [`serving`]: which coordinators can run the broker of a pool.
 //! * [`survival`]: what stops without each part of a cluster. [`moments`]: aimed faults of `mesonctl chaos`.
 //!
 //! `task` uses `token` and `wire`, `api` and `secret` use `token`, `folder` uses `files`, and `stamps` uses `packages`.
-//! `worker` uses `task`, and `survival` uses `api`. There are no other imports between these modules.
+//! `worker` uses `task`, and `survival` uses `api` and `serving`. There are no other imports between these modules.
 
 pub mod agent_files;
 pub mod api;
@@ -38,6 +39,7 @@ mod packages;
 pub mod pod;
 pub mod report;
 pub mod secret;
+pub mod serving;
 pub mod shell;
 pub mod spark;
 pub mod stamps;

@@ -96,7 +96,7 @@ mod tests {
             data: NotifiedRun {
                 workflow: "report".to_owned(),
                 version: Some(3),
-                run: "report-1".parse().unwrap(),
+                run: Some("report-1".parse().unwrap()),
                 owner: "".into(),
                 reason: Some(
                     "step train failed: exit status 1\nTraceback:\n  File \"a.py\"\nKeyError: 'x'\n"

@@ -1,7 +1,7 @@
 //! What a pool and an executor both know about a step that runs Spark.
 
 use meson_core::expression::{Piece, ResolvedText};
-use meson_core::run::{LaunchKind, LaunchSpec};
+use meson_core::run::{LaunchKind, LaunchSpec, Role};
 
 /// The variable of an executor with the master of its pool.
 pub const MASTER_VARIABLE: &str = "MESON_EXECUTOR_SPARK_MASTER";
@@ -9,8 +9,6 @@ pub const MASTER_VARIABLE: &str = "MESON_EXECUTOR_SPARK_MASTER";
 pub const SHARED_VARIABLE: &str = "MESON_EXECUTOR_SPARK_SHARED";
 /// As the master of a pool, it selects the one in `spark-defaults.conf`.
 pub const SITE: &str = "site";
-/// The kind of steps that run `spark-sql`.
-pub const HIVE: &str = "hive";
 /// The property of Spark with the master.
 pub const MASTER: &str = "spark.master";
 
@@ -24,7 +22,7 @@ pub struct Hive<'a> {
 }
 
 impl<'a> Hive<'a> {
-    /// Any command can have the kind `hive`, so its words must fit too.
+    /// In format 1, any command line can have this role, so its words must fit too.
     #[must_use]
     pub fn of(spec: &'a LaunchSpec) -> Option<Self> {
         let LaunchKind::Argv(words) = &spec.kind else {
@@ -34,7 +32,7 @@ impl<'a> Hive<'a> {
         let (query, options) = rest.split_at_checked(3)?;
         let (options, surplus) = options.as_chunks();
         let fits = plain(shell) == "sh" && plain(name) == "hive" && surplus.is_empty();
-        (fits && spec.function == HIVE).then_some(Self { query, options })
+        (fits && spec.role == Role::Hive).then_some(Self { query, options })
     }
 }
 

@@ -17,6 +17,7 @@ pub use meson_core::definition::SBATCH;
 use meson_core::ids::TaskId;
 use meson_core::matching::Gang;
 use meson_core::resources::Resources;
+use meson_core::run::Role;
 use meson_core::run::name_key::NameKey;
 use meson_core::run::{Failure, LaunchKind, LaunchSpec, Params, limits};
 pub use meson_core::sizing::Usage;
@@ -93,17 +94,24 @@ impl TaskPayload {
             spec: LaunchSpec {
                 notes: Vec::new(),
                 resumes_trial: false,
+                keeps_types: false,
                 reports_at_once: false,
                 options: ProcessOptions::default(),
                 task,
                 kind,
-                function: String::new(),
+                role: Role::Usual,
+                old_role: None,
+                workdir: None,
+                image: None,
+                dynamic: None,
+                used_again: None,
+                threads: None,
                 env: BTreeMap::new(),
                 uses_secrets: false,
-                inputs: BTreeMap::new(),
+                inputs: Params::default(),
                 params: Params::default(),
                 unused_params: Vec::new(),
-                items: BTreeMap::new(),
+                items: Params::default(),
                 outputs: Vec::new(),
                 produces: Vec::new(),
                 resources: Resources::DEFAULT,
@@ -121,6 +129,7 @@ impl TaskPayload {
                 ports: Vec::new(),
                 timeout: None,
                 max_silence: None,
+                awaited: None,
                 deadline: None,
                 owner: "".into(),
                 region: String::new(),
@@ -157,9 +166,6 @@ impl TaskPayload {
         payload.encode()
     }
 }
-
-/// The variable with the number of threads for a step without `cpus`. The broker sets it if its machine has idle cores.
-pub const THREADS: &str = "MESON_THREADS";
 
 /// The response to `POST /v1/tasks/{task}/outputs/{digest}`: where the executor uploads an output.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]

@@ -6,6 +6,7 @@
 mod access;
 mod changes;
 mod cluster;
+mod days;
 mod explain;
 mod gates;
 mod limits;
@@ -23,6 +24,7 @@ mod store;
 mod stream;
 mod training;
 mod verification;
+mod versions;
 mod workflows;
 
 use std::borrow::Cow;
@@ -42,6 +44,7 @@ pub use self::cluster::{
     JobState, JobView, JoinNode, NodeView, RepairView, ReplicaState, ReplicasView, ShardView,
     StoreView, TransferShard, UpgradedCluster,
 };
+pub use self::days::{BackfillStarted, BackfillView, DayList, DayView, FindDays, StartBackfill};
 pub use self::explain::{
     AgentVerdict, ChangeView, Explanation, GangView, HolderView, IterationCounts, NextRoom,
     OffersView, OwnerShare, OwnerView, Reason, RunExplanation, WaitingView,
@@ -55,8 +58,8 @@ pub use self::pools::{BreakerView, PoolView};
 pub use self::profile::{Amounts, Quantiles, StepProfile, WorkflowProfile};
 pub use self::runs::{
     AskVerdicts, CancelRun, DrawRunId, EventView, FailureView, FindRun, FoundRun, LiveAttempt,
-    LogView, PauseRun, RepeatRun, RetryRun, RunAccepted, RunDetail, RunRetried, RunSummary,
-    SkipStep, SubmitRun, UndeliveredNotification,
+    LogView, PauseRun, RetryRun, RunAccepted, RunDetail, RunRetried, RunSummary, SkipStep,
+    SubmitRun, UndeliveredNotification,
 };
 pub use self::secrets::{SecretView, SetSecret};
 pub use self::settings::{KnownStore, NodeSettings, SettingsView, SharedSettings};
@@ -70,13 +73,13 @@ pub use self::sign_on::{
 pub use self::store::{FreeStore, LocalUsage, StoreFreed, StoreHolder, StoreUsage};
 pub use self::stream::StepEvent;
 pub use self::training::{
-    AliasVersion, AliasView, CurveView, RunCurves, RunScores, ScoreView, SetAlias,
+    AliasSet, AliasVersion, AliasView, CurveView, RunCurves, RunScores, ScoreView, SetAlias,
 };
 pub use self::verification::{Integrity, Verification, Verified};
+pub use self::versions::{RecordedApproval, RecordedData, VersionFacts, VersionRecord};
 pub use self::workflows::{
-    BackfillStarted, BackfillView, DeployWorkflow, MissingChunks, OmittedRun, PauseWorkflow,
-    RecentRun, ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
-    WorkflowDeployed, WorkflowView,
+    DeployWorkflow, MissingChunks, OmittedRun, PauseWorkflow, RecentRun, ScheduleTimes,
+    ScheduleView, StartRun, VersionDetail, VersionView, WorkflowDeployed, WorkflowView,
 };
 
 /// The response to a request that has nothing to return: `{}`.

@@ -35,7 +35,7 @@ pub struct SubmitRun {
     /// The digest of the bundle. Upload it first with `PUT /v1/bundles/{digest}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bundle: Option<String>,
-    /// Run steps even if their artifacts exist.
+    /// Run all steps, and reuse nothing.
     #[serde(default)]
     pub force: bool,
     /// For filters. At most 32.
@@ -48,8 +48,8 @@ pub struct SubmitRun {
     /// Steps before which the run pauses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pause_before: Vec<String>,
-    /// An ended run of the same workflow and owner. The new run takes over the results of its unchanged steps, and the
-    /// checkpoints of unfinished ones.
+    /// An ended run of the same workflow and owner. The new run keeps its time and its given parameters. It takes over the results of
+    /// unchanged steps, and the checkpoints of unfinished ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<RunId>,
     /// With `from`: take a checkpoint even if the inputs of its step have changed.
@@ -68,6 +68,9 @@ pub struct SubmitRun {
     /// With `mesond dev`: the steps get the environment variables of this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variables_of: Option<RunId>,
+    /// The time of the run: RFC 3339, or a date in the zone of the schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
 }
 
 impl SubmitRun {
@@ -89,20 +92,9 @@ impl SubmitRun {
             reuse: Vec::new(),
             code: BTreeMap::new(),
             variables_of: None,
+            at: None,
         }
     }
-}
-
-/// `POST /v1/runs/{id}/again`: starts a new run with the definition, the files, the tags and the variables of this one.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RepeatRun {
-    /// A parameter without a value gets its default.
-    #[serde(default)]
-    pub params: BTreeMap<String, Value>,
-    /// Run steps even if their artifacts exist.
-    #[serde(default)]
-    pub force: bool,
 }
 
 /// The response to [`SubmitRun`]. The run is committed.
@@ -183,12 +175,15 @@ pub struct RetryRun {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AskVerdicts {
-    /// The retry, without `where`. It is ignored with `new_run`.
+    /// The retry, without `where`. It is ignored with `new_run` or `start`.
     #[serde(default)]
     pub retry: RetryRun,
     /// The new run. Its `from` must name this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_run: Option<SubmitRun>,
+    /// A repeat with the code of this run, or with that of the registered workflow if it has `from`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<super::StartRun>,
 }
 
 /// The response to [`RetryRun`].
@@ -246,9 +241,12 @@ pub struct RunSummary {
     pub version: Option<u32>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
-    /// RFC 3339. The time of the schedule for which the run was started.
+    /// RFC 3339, in UTC. The time of the run, if a schedule or a user has named one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at: Option<String>,
+    /// The same in the zone of the schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
     /// RFC 3339. When the run should have ended. `None`: its workflow has no deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_at: Option<String>,
@@ -371,7 +369,7 @@ pub struct EventView {
 pub struct FailureView {
     /// `step`, which uses a retry, `infrastructure`, `timeout` or `out_of_memory`.
     pub class: String,
-    /// `exit`, `signal`, `preempted`, `not_started`, `child_run` or `other`. Later releases may add causes.
+    /// `exit`, `signal`, `preempted`, `not_started`, `child_run`, `data_missing` or `other`. Later releases may add causes.
     pub cause: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,

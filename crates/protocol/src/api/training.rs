@@ -77,6 +77,9 @@ pub struct AliasView {
     pub owner: Owner,
     /// The present version, and then the earlier ones. Retention keeps all of them.
     pub history: Vec<AliasVersion>,
+    /// The position in `history` to which a step back leads. `None`: there is no earlier version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<usize>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -95,9 +98,16 @@ pub struct AliasVersion {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SetAlias {
-    /// The id of the artifact.
+    /// The id of the artifact, or that of a run which has promoted one.
     pub id: String,
     /// The owner of the alias and the artifact. Default: the first owner of the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<Owner>,
+}
+
+/// The response to [`SetAlias`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AliasSet {
+    /// The id of the version that the alias names now.
+    pub id: String,
 }

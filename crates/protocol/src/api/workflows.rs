@@ -1,10 +1,12 @@
-//! Registered workflows: versions, schedules and backfills.
+//! Registered workflows: versions and schedules.
 
 use std::collections::BTreeMap;
 
+use super::BackfillView;
 use meson_core::definition::Definition;
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
+use meson_core::run::StepCode;
 use meson_core::run::view::PauseView;
 use meson_core::trigger::Trigger;
 use serde::{Deserialize, Serialize};
@@ -23,6 +25,26 @@ pub struct DeployWorkflow {
     /// What has changed, for the list of versions.
     #[serde(default)]
     pub note: String,
+    /// As in a submission. A repeat compares it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub code: BTreeMap<String, StepCode>,
+    /// Each run gets them, like `git_commit`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, String>,
+}
+
+impl DeployWorkflow {
+    /// Returns a request without files.
+    #[must_use]
+    pub fn new(definition: Definition) -> Self {
+        Self {
+            definition,
+            bundle: None,
+            note: String::new(),
+            code: BTreeMap::new(),
+            tags: BTreeMap::new(),
+        }
+    }
 }
 
 /// The response to [`DeployWorkflow`].
@@ -40,16 +62,18 @@ pub struct WorkflowDeployed {
     pub warnings: Vec<String>,
 }
 
-/// `POST /v1/workflows/{workflow}/runs`. Starts a run of a registered workflow.
+/// `POST /v1/workflows/{workflow}/runs` starts a run of a registered workflow. `POST /v1/runs/{id}/again` repeats a run with its own
+/// code, and takes no `version`, `from` and `at`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartRun {
     /// `None`: the current version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
+    /// A repeat also gets those that its earlier run was given.
     #[serde(default)]
     pub params: BTreeMap<String, Value>,
-    /// Run steps even if their artifacts exist.
+    /// Run all steps, and reuse nothing.
     #[serde(default)]
     pub force: bool,
     /// For filters. At most 32.
@@ -64,6 +88,22 @@ pub struct StartRun {
     /// With `mesond dev`: the steps get the environment variables of this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variables_of: Option<RunId>,
+    /// The time of the run: RFC 3339, or a date in the zone of the schedule. It must be a time of the schedule, if there is one.
+    /// Without `params`, the run then becomes the outcome of that day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+    /// The run to repeat. This and the next three fields are those of a submission.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<RunId>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_checkpoints: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repeat: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reuse: Vec<String>,
+    /// Start the workflows that follow, even if the day or the earlier run has succeeded before.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trigger: bool,
 }
 
 /// An item of `GET /v1/workflows`.
@@ -121,25 +161,15 @@ pub struct OmittedRun {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct BackfillView {
-    pub by: String,
-    /// RFC 3339.
-    pub from: String,
-    /// RFC 3339.
-    pub to: String,
-    /// Number of runs.
-    pub total: u32,
-    pub started: u32,
-    pub running: usize,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecentRun {
     pub id: RunId,
     /// It can differ from the owner of the registered workflow with this name.
     #[serde(default, skip_serializing_if = "Owner::is_default")]
     pub owner: Owner,
     pub state: String,
+    /// RFC 3339, in the zone of the schedule. `None`: neither a schedule nor a user has named a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
     /// RFC 3339. When the run was accepted.
     #[serde(default)]
     #[schema(required = true)]
@@ -164,6 +194,9 @@ pub struct VersionView {
     pub note: String,
     /// RFC 3339.
     pub deployed_at: String,
+    /// Each run gets them, like `git_commit`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, String>,
 }
 
 /// `GET /v1/workflows/{workflow}/versions/{version}`
@@ -172,6 +205,8 @@ pub struct VersionDetail {
     #[serde(flatten)]
     pub version: VersionView,
     pub definition: Definition,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub code: BTreeMap<String, StepCode>,
 }
 
 /// `GET /v1/workflows/{workflow}/schedule`
@@ -188,32 +223,6 @@ pub struct PauseWorkflow {
     /// Why, for other users.
     #[serde(default)]
     pub note: String,
-}
-
-/// `POST /v1/workflows/{workflow}/backfills`. Starts runs for times of the schedule in the past. Times
-/// that have a run already get no second one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct StartBackfill {
-    /// RFC 3339, or a date like `2026-12-01`, which is a day in the time zone of the schedule.
-    pub from: String,
-    /// RFC 3339, or a date, which includes the whole day.
-    pub to: String,
-    /// Maximum number of runs at the same time.
-    #[serde(default = "one")]
-    pub max_parallel: u32,
-}
-
-/// The response to [`StartBackfill`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct BackfillStarted {
-    /// RFC 3339, in UTC. The times of the schedule in the period.
-    #[serde(default)]
-    pub times: Vec<String>,
-}
-
-fn one() -> u32 {
-    1
 }
 
 /// The response to `POST /v1/bundles/{digest}`, whose body is the index of a large project.

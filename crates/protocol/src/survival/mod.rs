@@ -4,12 +4,13 @@
 
 mod missing;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::definition::Replication;
 
 pub use self::missing::{Leaving, Missing};
 use crate::api::{Group, Loss, PartKind, ShapeMember, ShapePool};
+use crate::serving::Address;
 
 /// A cluster, as far as its losses are concerned.
 #[derive(Debug, Clone, Default)]
@@ -22,6 +23,8 @@ pub struct Cluster {
     pub voters: Vec<Vec<u64>>,
     /// Each with the shard whose leader runs its broker.
     pub pools: Vec<(ShapePool, u16)>,
+    /// By pool.
+    pub addresses: BTreeMap<String, Address>,
     /// The regions of the stores, with the default first. An empty string: its region is unknown.
     pub stores: Vec<String>,
 }
@@ -89,6 +92,13 @@ impl Cluster {
         self.members.iter().map(|it| it.region.as_str()).collect()
     }
 
+    /// Returns whether a member that is not `lost` can serve a pool.
+    fn keeps_broker(&self, pool: &ShapePool, lost: &[u64]) -> bool {
+        let address = self.addresses.get(&pool.name).copied().unwrap_or_default();
+        let mut left = self.members.iter().filter(|it| !lost.contains(&it.id));
+        left.any(|it| address.is_served(&pool.region, &it.region, self.regions().into_iter()))
+    }
+
     /// Adds the consequences to a lost part.
     fn predict(&self, mut loss: Loss) -> Loss {
         let stopped = (0..).zip(&self.voters);
@@ -104,7 +114,10 @@ impl Cluster {
         }
         let mut working = 0;
         for (pool, shard) in &self.pools {
-            if loss.pools.contains(&pool.name) || loss.stopped_shards.contains(shard) {
+            if loss.pools.contains(&pool.name)
+                || loss.stopped_shards.contains(shard)
+                || !self.keeps_broker(pool, &loss.nodes)
+            {
                 loss.stopped_pools.push(pool.name.clone());
                 continue;
             }
@@ -307,6 +320,20 @@ mod tests {
         let mut layout = cluster(&["ap", "eu", "us"]);
         layout.pools.truncate(1);
         assert_eq!(weak(&layout), ["region ap"]);
+    }
+
+    #[test]
+    fn pool_stops_with_the_only_node_that_reaches_it() {
+        let mut layout = cluster(&["ap", "eu", "us"]);
+        layout.addresses.insert("eu".to_owned(), Address::OfMachine);
+        let stopped = Vec::from_iter(
+            layout
+                .losses()
+                .into_iter()
+                .take(3)
+                .map(|it| it.stopped_pools),
+        );
+        assert_eq!(stopped, [vec![], vec!["eu"], vec![]]);
     }
 
     #[test]
