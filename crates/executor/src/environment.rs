@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use meson_artifacts::Digest;
-use meson_core::definition::ProcessOptions;
+use meson_core::definition::WORKDIR;
+use meson_core::expression::ResolvedText;
 use meson_core::run::{LaunchSpec, Reads};
 use meson_protocol::report::MAIN;
-use meson_protocol::task::{THREADS, TaskPayload};
+use meson_protocol::task::TaskPayload;
 use serde_json::{Value, json};
 
 use crate::attempt::layout::{Layout, METRICS, NOTICE, SAVE};
-use crate::attempt::render::{LocalArtifacts, Quoting, as_file, render, to_text, with_files};
+use crate::attempt::render::{LocalArtifacts, Quoting, as_file, for_library, render, to_text};
 use crate::failure::TaskFailure;
 
 /// Values for variables that are not set in the environment of the executor.
@@ -24,6 +25,9 @@ const DEFAULTS: [(&str, &str); 2] = [
     ),
     ("LANG", "C.UTF-8"),
 ];
+
+/// The variable with the image of a command.
+pub const IMAGE: &str = "MESON_RUNTIME_IMAGE";
 
 /// Returns whether a variable is only for the executor.
 fn is_private(name: &str) -> bool {
@@ -66,8 +70,8 @@ pub fn add_shell(mut shell: BTreeMap<String, String>, env: &mut BTreeMap<String,
 /// Limits the thread pools of libraries to the share of a step, unless `env` has a limit. BLAS and PyTorch follow OpenMP's
 /// variable. Their own ones would override a value that the step sets for it later.
 pub fn limit_threads(spec: &LaunchSpec, env: &mut BTreeMap<String, String>) {
-    let requested = || spec.resources.cpus.0.div_ceil(1000).max(1).to_string();
-    let threads = env.remove(THREADS).unwrap_or_else(requested);
+    let requested = spec.resources.cpus.0.div_ceil(1000).max(1);
+    let threads = spec.threads.unwrap_or(requested).to_string();
     // For `n_jobs=-1`. With its own variable, Numba would raise an error in a program that asks for more threads.
     let stated = spec.resources.stated.then_some("LOKY_MAX_CPU_COUNT");
     for name in ["OMP_NUM_THREADS", "POLARS_MAX_THREADS"]
@@ -126,8 +130,12 @@ fn values<'s>(
     all.collect()
 }
 
-fn fits(name: &str, text: &str) -> bool {
-    name.len() + text.len() + 2 <= LONGEST_VARIABLE && !text.contains('\0')
+fn fits(name: &str, text: &str, local: &LocalArtifacts) -> bool {
+    // Only a file can have the results of a loop in place of their reference.
+    let mut references = local.results.keys().map(|it| it.to_value().to_string());
+    name.len() + text.len() + 2 <= LONGEST_VARIABLE
+        && !text.contains('\0')
+        && !references.any(|it| text.contains(&it))
 }
 
 /// Returns the parameters and loop variables that are too long for an environment variable. Each is written to a
@@ -139,7 +147,7 @@ pub fn long_values(
 ) -> Result<Vec<(String, String)>, TaskFailure> {
     let mut long = Vec::new();
     for (name, text) in values(spec, local, layout)? {
-        if !fits(&name, &text) {
+        if !fits(&name, &text, local) {
             long.push((name, text.into_owned()));
         }
     }
@@ -162,7 +170,8 @@ pub fn values_file(
 ) -> Result<String, TaskFailure> {
     let group = |values: &BTreeMap<String, Value>| -> Result<Value, TaskFailure> {
         let values = values.iter();
-        let values = values.map(|(name, v)| Ok((name.clone(), with_files(v, local, layout)?)));
+        let values =
+            values.map(|(name, v)| Ok((name.clone(), for_library(v, spec, local, layout)?)));
         values.collect::<Result<_, _>>().map(Value::Object)
     };
     let path = |name: &str| {
@@ -183,11 +192,14 @@ pub fn values_file(
     });
     let mut text = values.to_string();
     text.pop();
+    if spec.keeps_types {
+        text.push_str(r#","keeps_types":true"#);
+    }
     text.push_str(r#","params":{"#);
     for (index, (name, value)) in spec.params.iter().enumerate() {
         let json: Cow<'_, str> = match spec.params.plain_json(name) {
             Some(json) => json.into(),
-            None => with_files(value, local, layout)?.to_string().into(),
+            None => for_library(value, spec, local, layout)?.to_string().into(),
         };
         let comma = if index == 0 { "" } else { "," };
         text.extend([comma, &json!(name).to_string(), ":\t", &json, "\t"]);
@@ -283,14 +295,14 @@ pub fn for_step(
         env.insert("MESON_GANG_ADDRESSES".to_owned(), all);
     }
     for (name, text) in values(spec, local, layout)? {
-        if fits(&name, &text) {
+        if fits(&name, &text, local) {
             env.insert(name, text.into_owned());
         } else {
             let file = path_for_step(&layout.inputs().join(&name));
             env.insert(format!("{name}_FILE"), file);
         }
     }
-    for (name, value) in &spec.inputs {
+    for (name, value) in spec.inputs.iter() {
         let path = match (as_file(value), local.file_in_part(value)) {
             (Some(artifact), _) => path_for_step(local.path(&artifact)?),
             (None, Some(path)) => path.to_owned(),
@@ -302,8 +314,6 @@ pub fn for_step(
         let path = path_for_step(&layout.artifact(&artifact.name));
         env.insert(format!("MESON_ARTIFACT_{}", variable(&artifact.name)), path);
     }
-    spec.options
-        .add_to(&mut env, &ProcessOptions::ON.to_owned());
     for (name, text) in &spec.env {
         let value = render(text, Quoting::Plain, local, layout)?;
         if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
@@ -313,6 +323,38 @@ pub fn for_step(
             )));
         }
         env.insert(name.clone(), value);
+    }
+    env.extend(
+        spec.workdir
+            .iter()
+            .map(|it| (WORKDIR.to_owned(), it.text())),
+    );
+    let plain = |it: Option<&ResolvedText>| {
+        it.map(|it| render(it, Quoting::Plain, local, layout))
+            .transpose()
+    };
+    let (dynamic, time) = spec.dynamic.as_ref().map(|(it, time)| (it, time)).unzip();
+    let on = |is_on: bool| is_on.then(|| "1".to_owned());
+    // The Python package reads these.
+    for (name, value) in [
+        (IMAGE, plain(spec.image.as_ref())?),
+        ("MESON_RUNTIME_USED_AGAIN", plain(spec.used_again.as_ref())?),
+        ("MESON_RUNTIME_UNOBSERVED", on(spec.options.unobserved)),
+        ("MESON_RUNTIME_DYNAMIC", on(dynamic.is_some())),
+        (
+            "MESON_RUNTIME_CATALOG",
+            dynamic.map(|it| it.catalog.clone()),
+        ),
+        ("MESON_RUNTIME_SCHEDULED_AT", plain(time)?),
+        (
+            "MESON_RUNTIME_FOR_GRAPH",
+            on(dynamic.is_some_and(|it| it.for_graph)),
+        ),
+    ] {
+        match value {
+            Some(value) => env.insert(name.to_owned(), value),
+            None => env.remove(name),
+        };
     }
     Ok(env)
 }
@@ -458,11 +500,12 @@ mod tests {
     fn threads_follow_the_share_unless_the_user_sets_them() {
         let mut spec = spec("recs-1.train.1", "true");
         spec.resources.cpus.0 = 2_500;
-        for (set, expected) in [
-            ("OTHER", ["3", "3"]),
-            (THREADS, ["8", "8"]),
-            ("OMP_NUM_THREADS", ["8", "3"]),
+        for (set, share, expected) in [
+            ("MESON_THREADS", None, ["3", "3"]),
+            ("OTHER", Some(8), ["8", "8"]),
+            ("OMP_NUM_THREADS", None, ["8", "3"]),
         ] {
+            spec.threads = share;
             let mut env = [(set.to_owned(), "8".to_owned())].into();
             limit_threads(&spec, &mut env);
             assert_eq!(

@@ -152,11 +152,7 @@ pub fn last_lines(text: &str, limit: usize) -> &str {
     if text.len() <= limit {
         return text;
     }
-    let mut start = text.len() - limit;
-    while !text.is_char_boundary(start) {
-        start += 1;
-    }
-    let tail = &text[start..];
+    let tail = &text[text.ceil_char_boundary(text.len() - limit)..];
     match tail.find('\n') {
         Some(end) if end + 1 < tail.len() => &tail[end + 1..],
         _ => tail,
@@ -166,11 +162,8 @@ pub fn last_lines(text: &str, limit: usize) -> &str {
 /// Shortens `text` to at most `limit` bytes, without cutting a character.
 pub fn truncate(text: &mut String, limit: usize) {
     if text.len() > limit {
-        let mut end = limit.saturating_sub('…'.len_utf8());
-        while !text.is_char_boundary(end) {
-            end -= 1;
-        }
-        text.truncate(end);
+        let room = limit.saturating_sub('…'.len_utf8());
+        text.truncate(text.floor_char_boundary(room));
         text.push('…');
     }
 }

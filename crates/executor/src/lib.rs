@@ -21,6 +21,7 @@
 //! * [`settings`], [`environment`]: the variables of the executor, and those of a step.
 //! * [`process`]: starts, measures and kills processes.
 //! * [`attempt`], [`failure`]: the files, the events and the result of an attempt.
+//! * `mutex`: locks that ignore poisoning.
 //!
 //! All asynchronous code runs on the thread that `main` starts on. Processes must be started on this thread:
 //! the kernel kills them when the *thread* that started them ends.
@@ -32,6 +33,7 @@ pub mod environment;
 pub mod failure;
 #[cfg(test)]
 mod fixtures;
+mod mutex;
 pub mod process;
 pub mod runtimes;
 pub mod settings;

@@ -57,7 +57,6 @@ pub struct Settings {
     pub observes: bool,
 }
 
-const MEMORY: &str = "MESON_EXECUTOR_MEMORY";
 const MOUNTS: &str = "MESON_EXECUTOR_MOUNTS";
 pub const DEFAULT_IDLE: Duration = Duration::from_secs(60);
 const DEFAULT_KEEP: Duration = Duration::from_secs(30);
@@ -77,9 +76,9 @@ pub enum SettingsError {
     )]
     NoSandbox,
     #[error(
-        "cannot start the executor: invalid value {name}={value:?}; use `enforce`, `watch` or `measure`, or unset it"
+        "cannot start the executor: invalid value MESON_EXECUTOR_MEMORY={0:?}; use `enforce`, `watch` or `measure`, or unset it"
     )]
-    UnknownPolicy { name: &'static str, value: String },
+    UnknownPolicy(String),
     #[error("cannot start the executor: invalid value {name}={value:?}; use an integer")]
     NotANumber { name: &'static str, value: String },
 }
@@ -114,12 +113,12 @@ impl Settings {
             log_file_bytes: number("MESON_EXECUTOR_LOG_BYTES")?
                 .unwrap_or(DEFAULT_LOG_FILE_BYTES)
                 .max(MIN_LOG_FILE_BYTES),
-            memory: match get(MEMORY) {
+            memory: match get("MESON_EXECUTOR_MEMORY").as_deref() {
                 None => MemoryPolicy::default(),
-                Some(value) => value.parse().map_err(|()| SettingsError::UnknownPolicy {
-                    name: MEMORY,
-                    value,
-                })?,
+                Some("enforce") => MemoryPolicy::Enforce,
+                Some("watch") => MemoryPolicy::Watch,
+                Some("measure") => MemoryPolicy::Measure,
+                Some(other) => return Err(SettingsError::UnknownPolicy(other.to_owned())),
             },
             mounts: AllowedMounts::parse(&get(MOUNTS).unwrap_or_default()),
             gang_network: get("MESON_EXECUTOR_GANG_NETWORK"),

@@ -71,7 +71,7 @@ struct Arguments {
 
 /// Runs the program.
 pub fn main(sdk: Sdk) -> anyhow::Result<ExitCode> {
-    let arguments = Arguments::parse();
+    let mut arguments = Arguments::parse();
     let filter = EnvFilter::try_from_env("MESON_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
     // The agent stores stderr in the sandbox.
     tracing_subscriber::fmt()
@@ -79,14 +79,14 @@ pub fn main(sdk: Sdk) -> anyhow::Result<ExitCode> {
         .with_writer(std::io::stderr)
         .with_ansi(false)
         .init();
-    if let Some(instance) = arguments.reap {
+    if let Some(instance) = &arguments.reap {
         return runtime()?.block_on(async {
-            docker::cleanup::remove_instance(&instance).await;
+            docker::cleanup::remove_instance(instance).await;
             Ok(ExitCode::SUCCESS)
         });
     }
-    if let Some(folder) = arguments.install {
-        return install(&folder).map(|()| ExitCode::SUCCESS);
+    if let Some(folder) = &arguments.install {
+        return install(folder).map(|()| ExitCode::SUCCESS);
     }
     let instance = uuid::Uuid::new_v4().simple().to_string();
     let folder = match &arguments.pod {
@@ -95,7 +95,7 @@ pub fn main(sdk: Sdk) -> anyhow::Result<ExitCode> {
             pod::create_folder(description, &folder)?;
             folder
         }
-        None => match arguments.task_folder {
+        None => match arguments.task_folder.take() {
             Some(folder) if arguments.gang => {
                 let rank = std::env::var("SLURM_PROCID")
                     .ok()
@@ -108,14 +108,7 @@ pub fn main(sdk: Sdk) -> anyhow::Result<ExitCode> {
             None => return run_for_agent(instance, arguments.idle_secs, sdk),
         },
     };
-    let job = Job {
-        folder,
-        scratch: arguments.scratch,
-        id: arguments.job,
-        host: arguments.host,
-        in_pod: arguments.pod.is_some(),
-    };
-    job.run(instance, sdk)
+    run_job(folder, arguments, instance, sdk)
 }
 
 /// Copies this program and its uv to a folder that the image of a step can use.
@@ -151,60 +144,56 @@ fn fork_guard(instance: &str) -> anyhow::Result<()> {
     guard::fork_executor(instance).context("cannot start the guard process")
 }
 
-/// A Slurm job or a Pod with one attempt.
-struct Job {
+/// Runs the one attempt of a Slurm job or a Pod.
+fn run_job(
     folder: TaskFolder,
-    scratch: Option<PathBuf>,
-    id: String,
-    host: String,
-    in_pod: bool,
-}
-
-impl Job {
-    fn run(self, instance: String, sdk: Sdk) -> anyhow::Result<ExitCode> {
-        let work = match &self.scratch {
-            Some(scratch) => scratch.join(format!("meson-{instance}")),
-            None => self.folder.work(),
+    arguments: Arguments,
+    instance: String,
+    sdk: Sdk,
+) -> anyhow::Result<ExitCode> {
+    let in_pod = arguments.pod.is_some();
+    let work = match &arguments.scratch {
+        Some(scratch) => scratch.join(format!("meson-{instance}")),
+        None => folder.work(),
+    };
+    let get = |name: &str| std::env::var(name).ok();
+    let mut settings = Settings::for_job(get, &work, &arguments.host, instance.clone())?;
+    settings.in_pod = in_pod;
+    settings.task_folder = (!in_pod).then(|| folder.clone());
+    // Slurm's name of a node may be unknown in the network.
+    let host = meson_procfs::hostname().unwrap_or_else(|| arguments.host.clone());
+    let claim = Claim::Job {
+        job: arguments.job,
+        host,
+        incarnation: instance.clone(),
+    };
+    fork_guard(&instance)?;
+    let runtime = runtime()?;
+    let state = runtime.block_on(async {
+        let Some(task) = ClaimedTask::claim(&folder, &claim)? else {
+            return Ok(EndState::Finished);
         };
-        let get = |name: &str| std::env::var(name).ok();
-        let mut settings = Settings::for_job(get, &work, &self.host, instance.clone())?;
-        settings.in_pod = self.in_pod;
-        settings.task_folder = (!self.in_pod).then(|| self.folder.clone());
-        // Slurm's name of a node may be unknown in the network.
-        let host = meson_procfs::hostname().unwrap_or_else(|| self.host.clone());
-        let claim = Claim::Job {
-            job: self.id,
-            host,
-            incarnation: instance.clone(),
+        let context = Arc::new(context(settings, sdk)?);
+        let _ = context.host.set(arguments.host);
+        let state = match in_pod {
+            true => pod::run(task, Arc::clone(&context)).await,
+            false => slurm::run(task, folder, Arc::clone(&context)).await,
         };
-        fork_guard(&instance)?;
-        let runtime = runtime()?;
-        let state = runtime.block_on(async {
-            let Some(task) = ClaimedTask::claim(&self.folder, &claim)? else {
-                return Ok(EndState::Finished);
-            };
-            let context = Arc::new(context(settings, sdk)?);
-            let _ = context.host.set(self.host);
-            let state = match self.in_pod {
-                true => pod::run(task, Arc::clone(&context)).await,
-                false => slurm::run(task, self.folder, Arc::clone(&context)).await,
-            };
-            context.retention.delete_projects().await;
-            state
-        });
-        runtime.shutdown_timeout(Duration::from_millis(200));
-        if self.scratch.is_some()
-            && let Err(error) = std::fs::remove_dir_all(&work)
-        {
-            tracing::debug!(folder = %work.display(), %error, "cannot delete the scratch folder");
-        }
-        // Slurm then shows the job as failed, too.
-        Ok(if state? == EndState::Finished {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        context.retention.delete_projects().await;
+        state
+    });
+    runtime.shutdown_timeout(Duration::from_millis(200));
+    if arguments.scratch.is_some()
+        && let Err(error) = std::fs::remove_dir_all(&work)
+    {
+        tracing::debug!(folder = %work.display(), %error, "cannot delete the scratch folder");
     }
+    // Slurm then shows the job as failed, too.
+    Ok(if state? == EndState::Finished {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// Creates a runtime with one thread. The documentation of the library explains why.

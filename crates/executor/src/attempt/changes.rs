@@ -6,13 +6,15 @@ use std::collections::HashMap;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use tokio::net::unix::pipe;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+
+use crate::mutex::lock;
 
 /// A new entry of a folder.
 pub(crate) const CREATED: AddWatchFlags =
@@ -63,7 +65,7 @@ impl Watches {
     }
 
     fn add(&self, path: &Path, kind: AddWatchFlags) -> Option<CancellationToken> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = lock(&self.waiting);
         let flags = kind | AddWatchFlags::IN_ONESHOT | AddWatchFlags::IN_DONT_FOLLOW;
         let watch = self.inotify.add_watch(path, flags).ok()?;
         Some(waiting.entry(watch).or_default().clone())
@@ -80,7 +82,7 @@ impl Watches {
                 read => read?,
             };
             for event in read {
-                let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut waiting = lock(&self.waiting);
                 if let Some(change) = waiting.remove(&event.wd) {
                     change.cancel();
                 }

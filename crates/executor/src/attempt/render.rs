@@ -1,9 +1,12 @@
 //! Rendering of texts and values for a process: artifacts are replaced by their paths.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use meson_core::expression::{ArtifactRef, Piece, ResolvedText};
+use meson_core::expression::{ArtifactRef, Piece, ResolvedText, typed};
+use meson_core::run::{Gathered, LaunchSpec};
 use meson_core::text::shell_word;
 use serde_json::{Value, json};
 
@@ -19,6 +22,16 @@ pub struct LocalArtifacts {
     pub parts: BTreeMap<(String, String), Value>,
     /// The folders that the process shares with other steps, and must not change.
     pub read_only: Vec<PathBuf>,
+    pub results: BTreeMap<Gathered, ResultFiles>,
+}
+
+/// The files with the results of a loop that a step gets by reference.
+#[derive(Debug, Clone)]
+pub struct ResultFiles {
+    /// See [`for_library`].
+    pub for_library: PathBuf,
+    /// See [`with_paths`].
+    pub with_paths: PathBuf,
 }
 
 pub fn key(artifact: &ArtifactRef) -> (String, String) {
@@ -26,9 +39,34 @@ pub fn key(artifact: &ArtifactRef) -> (String, String) {
 }
 
 impl LocalArtifacts {
+    /// Writes JSON to a file, with the results of each loop in place of its reference. `form` chooses their file.
+    pub fn write(
+        &self,
+        path: &Path,
+        mut json: &str,
+        form: fn(&ResultFiles) -> &Path,
+    ) -> io::Result<()> {
+        let references = self
+            .results
+            .iter()
+            .map(|(of, it)| (of.to_value().to_string(), form(it)));
+        let (references, mut file) = (Vec::from_iter(references), File::create(path)?);
+        while let Some((at, (text, results))) = (references.iter())
+            .filter_map(|it| Some((json.find(&it.0)?, it)))
+            .min_by_key(|it| it.0)
+        {
+            file.write_all(&json.as_bytes()[..at])?;
+            io::copy(&mut File::open(results)?, &mut file)?;
+            json = &json[at + text.len()..];
+        }
+        file.write_all(json.as_bytes())
+    }
+
     /// Returns the path for the process, if a value is a part of a long value, and this part is a file.
     pub fn file_in_part(&self, value: &Value) -> Option<&str> {
-        let part = self.parts.get(&key(&ArtifactRef::from_value(value)?))?;
+        let part = self
+            .parts
+            .get(&key(&ArtifactRef::from_value(&typed::plain(value))?))?;
         part.as_object()
             .filter(|it| it.len() == 1)?
             .get(FILE_KEY)?
@@ -98,16 +136,16 @@ pub fn to_text(
 
 /// Returns the artifact that a value is. `None`: the step gets JSON, because the value is none or only a part of one.
 pub fn as_file(value: &Value) -> Option<ArtifactRef> {
-    ArtifactRef::from_value(value).filter(|artifact| artifact.as_part().is_none())
+    ArtifactRef::from_value(&typed::plain(value)).filter(|artifact| artifact.as_part().is_none())
 }
 
-/// Returns `value` with each artifact in it replaced by its path for the process.
+/// Returns `value` without types, and with each artifact in it replaced by its path for the process.
 pub fn with_paths(
     value: &Value,
     local: &LocalArtifacts,
     layout: &Layout,
 ) -> Result<Value, TaskFailure> {
-    replace_artifacts(value, local, layout, &Value::String)
+    replace_artifacts(&typed::plain(value), local, layout, &Value::String)
 }
 
 /// Returns `value` with each artifact in it replaced by `{"$file": "path"}`, as outputs contain it.
@@ -117,6 +155,19 @@ pub fn with_files(
     layout: &Layout,
 ) -> Result<Value, TaskFailure> {
     replace_artifacts(value, local, layout, &|path| json!({ FILE_KEY: path }))
+}
+
+/// Returns a value for the file `MESON_VALUES`. Only some steps get its types.
+pub fn for_library(
+    value: &Value,
+    spec: &LaunchSpec,
+    local: &LocalArtifacts,
+    layout: &Layout,
+) -> Result<Value, TaskFailure> {
+    match spec.keeps_types {
+        true => with_files(value, local, layout),
+        false => with_files(&typed::plain(value), local, layout),
+    }
 }
 
 fn replace_artifacts(
@@ -183,6 +234,7 @@ mod tests {
                 read_only: Vec::new(),
                 paths: [(key, PathBuf::from("/t/in/it's a model"))].into(),
                 parts: BTreeMap::new(),
+                results: BTreeMap::new(),
             },
             Layout::on_host("/t".into()),
         )

@@ -2,7 +2,7 @@
 //! go in, events and a result come out.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meson_core::ids::TaskId;
@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::attempt::outcome::Outcome;
 use crate::attempt::progress::Progress;
 use crate::failure::{Exit, TaskFailure};
+use crate::mutex::lock;
 
 /// The time between SIGTERM and SIGKILL if neither the kill request nor the task sets it.
 pub const DEFAULT_GRACE: Duration = Duration::from_secs(5);
@@ -128,10 +129,6 @@ impl EventSender {
         }
         self.progress(progress);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A request to stop a task.

@@ -1,7 +1,7 @@
 //! Requests to the coordinators. Each coordinator can answer them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,6 +16,7 @@ use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, Response, Stat
 use crate::client::meter::Meter;
 use crate::client::retry::Retry;
 use crate::failure::TaskFailure;
+use crate::mutex::lock;
 
 /// A small request ends after this time without progress, even if its coordinator answers probes.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,7 +66,7 @@ impl Clients {
         let Some(authority) = authority else {
             return Ok(self.system.clone());
         };
-        let mut cached = cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = lock(cached);
         if let Some((known, client)) = &*cached
             && known == authority
         {
@@ -165,22 +166,17 @@ impl Coordinators {
     }
 
     fn urls(&self) -> Arc<[String]> {
-        Arc::clone(&self.0.urls.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&lock(&self.0.urls))
     }
 
     fn client(&self) -> MutexGuard<'_, (String, Client)> {
-        self.0.client.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.client)
     }
 
     /// Trusts the authorities that the coordinators have now, if their digest is `announced`.
     async fn follow_authority(&self, announced: &str) -> Result<(), String> {
-        let path = format!("/v1/tasks/{}/authority", self.task());
-        let request = |client: &Client, url: &str| client.get(format!("{url}{path}"));
-        let pem = body(
-            self.request(REQUEST_TIMEOUT, request).await?,
-            MAX_AUTHORITY_BYTES,
-        )
-        .await?;
+        let response = self.call("authority", |client, url| client.get(url));
+        let pem = body(response.await?, MAX_AUTHORITY_BYTES).await?;
         let pem = String::from_utf8_lossy(&pem);
         if digest(&pem) == announced {
             *self.client() = (announced.to_owned(), client_trusting(&pem)?);
@@ -231,6 +227,17 @@ impl Coordinators {
     /// Returns the progress of the attempt's downloads and uploads.
     pub(crate) fn meter(&self) -> &Meter {
         &self.0.meter
+    }
+
+    /// Sends a small [request](Self::request) to a route of the task, like `secrets`. `request` gets the whole URL.
+    pub(crate) async fn call(
+        &self,
+        route: &str,
+        request: impl Fn(&Client, String) -> RequestBuilder,
+    ) -> Result<Response, String> {
+        let path = format!("/v1/tasks/{}/{route}", self.task());
+        let request = move |client: &Client, url: &str| request(client, format!("{url}{path}"));
+        self.request(REQUEST_TIMEOUT, request).await
     }
 
     /// Sends a request to one coordinator after the other, until one returns a response other than a temporary
@@ -327,10 +334,10 @@ async fn follow_members(shared: Weak<Shared>) {
         let Some(coordinators) = shared.upgrade().map(Coordinators) else {
             return;
         };
-        let path = format!("/v1/tasks/{}/coordinators", coordinators.task());
-        let request = |client: &Client, url: &str| client.get(format!("{url}{path}"));
-        let response = coordinators.request(REQUEST_TIMEOUT, request).await;
-        let Ok(response) = response else { continue };
+        let response = coordinators.call("coordinators", |client, url| client.get(url));
+        let Ok(response) = response.await else {
+            continue;
+        };
         let announced = response.headers().get(AUTHORITY_HEADER).cloned();
         let list = body(response, 64 << 10).await.unwrap_or_default();
         if let Some(announced) = announced.as_ref().and_then(|it| it.to_str().ok())
@@ -341,8 +348,7 @@ async fn follow_members(shared: Weak<Shared>) {
         }
         let urls: Vec<String> = serde_json::from_slice(&list).unwrap_or_default();
         if !urls.is_empty() {
-            let (known, urls) = (coordinators.0.urls.lock(), base_urls(&urls));
-            let mut known = known.unwrap_or_else(PoisonError::into_inner);
+            let (mut known, urls) = (lock(&coordinators.0.urls), base_urls(&urls));
             if *known != urls {
                 // The list begins with the live coordinators of this region.
                 coordinators.0.current.store(0, Ordering::Relaxed);

@@ -45,12 +45,7 @@ pub struct Inputs<'a> {
 /// Returns the [scope](BlobSource::scope) of an attempt. A step must not get the file of a private owner from the
 /// cache, if it only knows the digest.
 pub fn scope(payload: &TaskPayload) -> String {
-    let owner = &payload.spec.owner;
-    if owner.is_default() {
-        String::new()
-    } else {
-        owner.key()
-    }
+    payload.spec.owner.area_key()
 }
 
 impl<'a> Inputs<'a> {

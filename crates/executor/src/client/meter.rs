@@ -1,10 +1,11 @@
 //! The progress of the download or upload of an attempt, for its users.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::time::Instant;
 
 use crate::attempt::progress::Progress;
+use crate::mutex::lock;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
@@ -29,12 +30,8 @@ struct Transfer {
 pub(crate) struct Meter(Arc<Mutex<Option<Transfer>>>);
 
 impl Meter {
-    fn transfer(&self) -> MutexGuard<'_, Option<Transfer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn start(&self, direction: Direction, total: u64) {
-        *self.transfer() = Some(Transfer {
+        *lock(&self.0) = Some(Transfer {
             direction,
             total,
             done: 0,
@@ -45,28 +42,28 @@ impl Meter {
     }
 
     pub(crate) fn moved(&self, bytes: usize) {
-        if let Some(transfer) = &mut *self.transfer() {
+        if let Some(transfer) = &mut *lock(&self.0) {
             transfer.done += bytes as u64;
             transfer.problem = None;
         }
     }
 
     pub(crate) fn failed(&self, problem: &str) {
-        if let Some(transfer) = &mut *self.transfer() {
+        if let Some(transfer) = &mut *lock(&self.0) {
             transfer.problem = Some(problem.to_owned());
         }
     }
 
     /// Ends a transfer whose size was an estimate.
     pub(crate) fn finish(&self) {
-        if let Some(transfer) = &mut *self.transfer() {
+        if let Some(transfer) = &mut *lock(&self.0) {
             (transfer.done, transfer.problem) = (transfer.total, None);
         }
     }
 
     /// Returns the progress of a transfer that has failed or has taken a second, and later its end.
     pub(crate) fn report(&self) -> Option<Progress> {
-        let mut current = self.transfer();
+        let mut current = lock(&self.0);
         let transfer = current.as_mut()?;
         let seconds = transfer.started.elapsed().as_secs_f64();
         // The percentage is that of the step, which has not started or has ended.

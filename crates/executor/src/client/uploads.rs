@@ -25,13 +25,6 @@ const RETRY_FOR: Duration = Duration::from_secs(90 * 60);
 /// Receives the outputs of an attempt.
 pub struct Outputs<'a>(pub &'a Coordinators);
 
-/// A blob without pieces, or a piece.
-struct Object {
-    digest: Digest,
-    content: Bytes,
-    is_piece: bool,
-}
-
 impl Outputs<'_> {
     fn url(&self, coordinator: &str, digest: Digest) -> String {
         format!("{coordinator}/v1/tasks/{}/outputs/{digest}", self.0.task())
@@ -67,32 +60,30 @@ impl Outputs<'_> {
             .map_err(|error| Failed::Now(root_cause(&error)))
     }
 
+    /// Stores a blob without pieces, or a piece.
     async fn store(&self, digest: Digest, content: Bytes, is_piece: bool) -> Result<(), Error> {
-        let object = Object {
-            digest,
-            content,
-            is_piece,
-        };
         let mut retry = TransferRetry::new(self.0, "write", digest, RETRY_FOR);
         let mut is_first = true;
-        while let Err(failed) = self.try_store(&object, &mut is_first, &mut retry).await {
+        while let Err(failed) = self
+            .try_store(digest, &content, is_piece, &mut is_first, &mut retry)
+            .await
+        {
             retry.wait(failed).await?;
         }
-        self.0.meter().moved(object.content.len());
+        self.0.meter().moved(content.len());
         Ok(())
     }
 
     /// `is_first` is true until a coordinator has returned a place.
     async fn try_store(
         &self,
-        object: &Object,
+        digest: Digest,
+        content: &Bytes,
+        is_piece: bool,
         is_first: &mut bool,
         retry: &mut TransferRetry<'_>,
     ) -> Result<(), Failed> {
-        let &Object {
-            digest, is_piece, ..
-        } = object;
-        let bytes = object.content.len() as u64;
+        let bytes = content.len() as u64;
         let limit = time_limit(bytes);
         let is_direct = std::mem::replace(&mut retry.is_direct, true);
         if is_direct || *is_first {
@@ -114,16 +105,14 @@ impl Outputs<'_> {
                         request.header(name, value)
                     });
                 return retry
-                    .ask_store(request.body(object.content.clone()), limit)
+                    .ask_store(request.body(content.clone()), limit)
                     .await
                     .map(drop);
             }
         }
         let response = self.0.request(limit, |client, url| {
             let request = client.put(self.url(url, digest)).query(&[("bytes", bytes)]);
-            request
-                .header(CONTENT_LENGTH, bytes)
-                .body(object.content.clone())
+            request.header(CONTENT_LENGTH, bytes).body(content.clone())
         });
         let response = response.await.map_err(Failed::Now)?;
         match response.status() {

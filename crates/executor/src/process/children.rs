@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::process::Child;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use meson_procfs::Stat;
@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cgroup::Cgroup;
 use super::usage::{SAMPLE_EVERY, UsageMeter};
+use crate::mutex::lock;
 
 /// Pause after a sample, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 20;
@@ -75,7 +76,7 @@ pub struct ChildProcesses(Arc<Mutex<State>>);
 
 impl ChildProcesses {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Adds the first process of a task. `start` returns its pid.

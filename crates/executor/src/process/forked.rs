@@ -60,7 +60,7 @@ impl EndPipe {
     }
 }
 
-/// Reads what `_report_ends` in `sdk/python/src/meson/forks.py` writes.
+/// Reads what `_report_ends` in `sdk/python/src/meson/_agent/forks.py` writes.
 fn parse(text: &str) -> Option<End> {
     let mut numbers = text.split(' ').map(|it| it.parse::<u64>().ok());
     let status = ExitStatus::from_raw(numbers.next()??.try_into().ok()?);

@@ -34,19 +34,6 @@ pub enum MemoryPolicy {
     Measure,
 }
 
-impl std::str::FromStr for MemoryPolicy {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        match text {
-            "enforce" => Ok(Self::Enforce),
-            "watch" => Ok(Self::Watch),
-            "measure" => Ok(Self::Measure),
-            _ => Err(()),
-        }
-    }
-}
-
 /// Creates the memory limits of steps.
 #[derive(Debug, Clone)]
 pub struct MemoryLimiter {

@@ -9,7 +9,7 @@ use meson_protocol::task::{GangHosts, GangMember};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::client::coordinators::{Coordinators, REQUEST_TIMEOUT};
+use crate::client::coordinators::Coordinators;
 use crate::failure::TaskFailure;
 use crate::settings::Settings;
 
@@ -83,13 +83,10 @@ fn host_of(folder: &TaskFolder, rank: u32) -> Option<String> {
 
 /// Reports the address of this task. Returns those of all tasks of its gang, or none if some are unknown.
 async fn join(coordinators: &Coordinators, host: &str) -> Result<Vec<String>, String> {
-    let path = format!("/v1/tasks/{}/gang", coordinators.task());
     let member = GangMember {
         host: host.to_owned(),
     };
-    let response = coordinators.request(REQUEST_TIMEOUT, |client, url| {
-        client.post(format!("{url}{path}")).json(&member)
-    });
+    let response = coordinators.call("gang", |client, url| client.post(url).json(&member));
     let response = response.await?.error_for_status();
     let response = response.map_err(|error| error.to_string())?;
     let GangHosts { hosts } = response.json().await.map_err(|error| error.to_string())?;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use meson_core::definition::PYTHON_ENVIRONMENT;
 use meson_core::expression::ArtifactRef;
-use meson_core::run::{LaunchKind, LaunchSpec};
+use meson_core::run::{LaunchKind, LaunchSpec, Role};
 
 use crate::attempt::layout::Layout;
 use crate::environment::variable;
@@ -45,7 +45,7 @@ pub fn add_packages(spec: &LaunchSpec, env: &mut BTreeMap<String, String>) {
 
 /// Gives the step that installs packages the uv in `library`. One of the agent takes precedence.
 pub(crate) fn add_uv(spec: &LaunchSpec, library: &Path, env: &mut BTreeMap<String, String>) {
-    if !spec.task.step.starts_with(PYTHON_ENVIRONMENT) {
+    if spec.role != Role::Installer {
         return;
     }
     if let Some(path) = env.get_mut("PATH") {

@@ -10,7 +10,7 @@ use reqwest::StatusCode;
 use serde_json::{Map, Value};
 
 use crate::attempt::masking::Masker;
-use crate::client::coordinators::{Coordinators, LONGEST_PAUSE, REQUEST_TIMEOUT};
+use crate::client::coordinators::{Coordinators, LONGEST_PAUSE};
 use crate::client::retry::Retry;
 use crate::failure::TaskFailure;
 
@@ -44,12 +44,9 @@ impl Secrets {
     /// # Errors
     /// The step may not use a secret, the attempt is not active, or no coordinator responds.
     pub async fn fetch(coordinators: &Coordinators) -> Result<Self, TaskFailure> {
-        let path = format!("/v1/tasks/{}/secrets", coordinators.task());
         let mut retry = Retry::within(FETCH_WITHIN, LONGEST_PAUSE);
         loop {
-            let response = coordinators.request(REQUEST_TIMEOUT, |client, url| {
-                client.get(format!("{url}{path}"))
-            });
+            let response = coordinators.call("secrets", |client, url| client.get(url));
             let failure = match response.await {
                 Ok(response) if response.status().is_success() => {
                     match response.json::<TaskSecrets>().await {

@@ -3,11 +3,12 @@
 //! The function connects to a socket in its task folder. Each line is a [`Message`], and its answer is `{"Ok": …}` or
 //! `{"Err": "…"}`. `sdk/python/src/meson/_dynamic/link.py` is the other side.
 
+use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
 use meson_core::run::journal::Request;
-use meson_core::run::{FailureClass, LaunchKind, limits};
+use meson_core::run::{FailureClass, Gathered, LaunchKind, limits};
 use meson_protocol::calls::{Answer, Exchange};
 use meson_protocol::task::TaskPayload;
 use serde::Deserialize;
@@ -18,10 +19,10 @@ use tokio::net::UnixListener;
 use super::exchange::{exchange, warn};
 use super::handover::Handover;
 use super::results::Results;
-use super::{Attempt, collect, inputs};
+use super::{Attempt, collect, gathered, inputs};
 use crate::attempt::folder::{Folder, take_text};
 use crate::attempt::layout::{EXCEPTION, Layout, SOCKET, WARNING};
-use crate::attempt::render::with_files;
+use crate::attempt::render::{FILE_KEY, with_files};
 use crate::failure::TaskFailure;
 use crate::setup::secrets::Secrets;
 
@@ -53,8 +54,8 @@ pub(super) fn listen(attempt: &Attempt<'_>) -> Result<Option<UnixListener>, Task
     attempt
         .payload
         .spec
-        .options
         .dynamic
+        .is_some()
         .then(open)
         .transpose()
         .map_err(broken)
@@ -190,23 +191,31 @@ async fn fetch(
     if handover.is_none() {
         spec.kind = LaunchKind::Argv(Vec::new());
     }
-    (spec.params, spec.env, spec.options) = Default::default();
+    (
+        spec.params,
+        spec.items,
+        spec.env,
+        spec.options,
+        spec.workdir,
+    ) = Default::default();
     spec.inputs = [(FETCHED.to_owned(), value.clone())].into();
     let layout = match &handover {
         Some(handover) => handover.layout.clone(),
         None => Layout::on_host(attempt.layout.fetched().join(number.to_string())),
     };
     std::fs::create_dir_all(layout.inputs()).map_err(broken)?;
-    let provided = inputs::provide(
-        &Attempt {
-            payload,
-            layout: &layout,
-            ..*attempt
-        },
-        secrets,
-    )
-    .await?;
-    let value = with_files(&value, &provided.local, &layout)?;
+    let attempt = Attempt {
+        payload,
+        layout: &layout,
+        ..*attempt
+    };
+    let mut provided = inputs::provide(&attempt, secrets).await?;
+    Box::pin(gathered::provide(&attempt, secrets, &mut provided)).await?;
+    let mut value = with_files(&value, &provided.local, &layout)?;
+    let Ok(()) = Gathered::replace_in(&mut value, &|of| {
+        let file = provided.local.results.get(of);
+        Ok::<_, Infallible>(json!({ FILE_KEY: file.map(|it| layout.for_step(&it.for_library)) }))
+    });
     handover.map_or(Ok(()), |it| it.give()).map_err(broken)?;
     Ok(value)
 }

@@ -14,7 +14,7 @@ use super::retention::remove_old;
 use super::{Attempt, checkpoint_note};
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::Layout;
-use crate::client::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
+use crate::client::coordinators::{Coordinators, short_body};
 use crate::client::downloads::Inputs;
 use crate::client::retry::Retry;
 use crate::client::uploads::Outputs;
@@ -169,12 +169,9 @@ pub(super) async fn tell(
     coordinators: &Coordinators,
     request: &SaveTraining,
 ) -> Result<TrainingState, String> {
-    let path = format!("/v1/tasks/{}/training", coordinators.task());
     let mut retry = Retry::within(RETRY_FOR, LONGEST_PAUSE);
     loop {
-        let response = coordinators.request(REQUEST_TIMEOUT, |client, url| {
-            client.post(format!("{url}{path}")).json(request)
-        });
+        let response = coordinators.call("training", |client, url| client.post(url).json(request));
         let error = match response.await {
             Ok(response) if !response.status().is_success() => {
                 return Err(format!(

@@ -111,6 +111,9 @@ async fn store_version(
             "cannot read the version of external data for a container; use external()",
         ));
     }
+    if let Some(awaited) = &attempt.payload.spec.awaited {
+        external::require(url, awaited, &access).await?;
+    }
     let mut data = External::read(url, &access)
         .await
         .map_err(external::failure)?;

@@ -1,4 +1,4 @@
-//! Sends a request of an attempt to its run: a call of a dynamic function, or a warning.
+//! Sends a request of an attempt to its run: a call of a dynamic function, a warning, or a request for results.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use meson_core::run::journal::Request;
 use meson_protocol::api::ErrorBody;
 use meson_protocol::calls::{Answer, Exchange};
 use reqwest::StatusCode;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::Attempt;
@@ -38,13 +39,19 @@ pub(super) async fn exchange(
             "it contains the value of a secret, which everyone who can see the run could read; give the secret to the step in `env`",
         ));
     }
+    post(attempt, "calls", body).await
+}
+
+/// Sends a request until a coordinator answers. `None`: the attempt may no longer send it.
+pub(super) async fn post<T: DeserializeOwned>(
+    attempt: &Attempt<'_>,
+    route: &str,
+    body: &Value,
+) -> Result<Option<T>, TaskFailure> {
     let coordinators = attempt.coordinators;
-    let path = format!("/v1/tasks/{}/calls", coordinators.task());
     let mut retry = Retry::within(RETRY_FOR, LONGEST_PAUSE);
     loop {
-        let response = coordinators.request(REQUEST_TIMEOUT, |client, url| {
-            client.post(format!("{url}{path}")).json(body)
-        });
+        let response = coordinators.call(route, |client, url| client.post(url).json(body));
         let error = match response.await {
             Ok(response) if response.status() == StatusCode::FORBIDDEN => return Ok(None),
             Ok(response) if response.status().is_client_error() => {

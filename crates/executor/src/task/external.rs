@@ -3,8 +3,8 @@
 use std::io::{BufReader, Read};
 use std::path::Path;
 
-use meson_artifacts::{Access, Error, External};
-use meson_core::run::LaunchKind;
+use meson_artifacts::{Access, Error, External, StoreConfig};
+use meson_core::run::{Awaited, FailureCause, LaunchKind};
 use meson_protocol::shell;
 
 use super::Attempt;
@@ -50,6 +50,25 @@ pub(super) fn read(path: &Path) -> Option<External> {
     let is_description = path.to_string_lossy().ends_with(External::ENDING);
     let file = is_description.then(|| std::fs::File::open(path).ok())??;
     serde_json::from_reader(BufReader::new(file.take(MAX_DESCRIPTION_BYTES))).ok()
+}
+
+/// Fails with [`FailureCause::DataMissing`] unless the data is complete.
+pub(super) async fn require(
+    url: &str,
+    awaited: &Awaited,
+    access: &Access,
+) -> Result<(), TaskFailure> {
+    let marked = |marker| format!("{}/{marker}", url.trim_end_matches('/'));
+    let wanted = awaited
+        .marker
+        .as_ref()
+        .map_or_else(|| url.to_owned(), marked);
+    if External::exists(&wanted, access).await.map_err(failure)? {
+        return Ok(());
+    }
+    let shown = StoreConfig::new(&wanted).shown_url();
+    let TaskFailure(missing) = TaskFailure::step(format!("there is nothing at {shown}"));
+    Err(TaskFailure(missing.because(FailureCause::DataMissing)))
 }
 
 pub(super) fn failure(error: Error) -> TaskFailure {

@@ -36,7 +36,7 @@ pub(super) async fn restore(
     folder: &ArtifactRef,
     copy: PathBuf,
 ) -> Result<(), TaskFailure> {
-    let groups = [&spec.inputs, &spec.items, &*spec.params];
+    let groups = [&spec.inputs, &spec.items, &spec.params];
     let mut values = groups.into_iter().flat_map(|it| it.values());
     let order = values
         .find_map(|it| find(it, folder))

@@ -6,11 +6,11 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use meson_artifacts::{BlobRef, BlobSource, Cached, Digest, Error, External, Wanted, fetch_input};
-use meson_core::definition::{KEPT_CHANGES, KEPT_FILES};
+use meson_core::definition::{EARLIER_FILES, KEPT_CHANGES, KEPT_FILES};
 use meson_core::expression::ArtifactRef;
 use meson_core::run::LaunchKind;
 
-use super::{Attempt, external, file_order, parts, workdir};
+use super::{Attempt, external, file_order, parts};
 use crate::attempt::render::{LocalArtifacts, key};
 use crate::client::downloads::Inputs;
 use crate::client::meter::Direction;
@@ -40,7 +40,11 @@ pub(super) struct Provided {
 /// Returns each whole artifact with its own folder, because two artifacts may have the same name.
 ///
 /// In a warm process, the same artifact has the same path each time, and no other artifact ever has this path.
-fn with_folders(attempt: &Attempt<'_>, all: &[ArtifactRef]) -> Vec<(PathBuf, ArtifactRef)> {
+fn with_folders(
+    attempt: &Attempt<'_>,
+    all: &[ArtifactRef],
+    root: &Path,
+) -> Vec<(PathBuf, ArtifactRef)> {
     let whole = |it: &ArtifactRef| it.as_part().map_or_else(|| it.clone(), |(whole, _)| whole);
     let files: BTreeMap<_, _> = all.iter().map(whole).map(|it| (key(&it), it)).collect();
     let place = |(index, artifact): (usize, ArtifactRef)| {
@@ -48,7 +52,7 @@ fn with_folders(attempt: &Attempt<'_>, all: &[ArtifactRef]) -> Vec<(PathBuf, Art
             Some(_) => Digest::of(format!("{:?}", key(&artifact)).as_bytes()).to_hex(),
             None => index.to_string(),
         };
-        (attempt.layout.inputs().join(name), artifact)
+        (root.join(name), artifact)
     };
     files.into_values().enumerate().map(place).collect()
 }
@@ -57,7 +61,7 @@ fn with_folders(attempt: &Attempt<'_>, all: &[ArtifactRef]) -> Vec<(PathBuf, Art
 pub(super) fn folders(attempt: &Attempt<'_>) -> BTreeSet<PathBuf> {
     let mut all = attempt.payload.spec.artifacts();
     all.retain(|it| it.as_part().is_none());
-    let all = with_folders(attempt, &all);
+    let all = with_folders(attempt, &all, &attempt.layout.inputs());
     all.into_iter().map(|(folder, _)| folder).collect()
 }
 
@@ -66,89 +70,97 @@ pub(super) async fn provide(
     attempt: &Attempt<'_>,
     secrets: &Secrets,
 ) -> Result<Provided, TaskFailure> {
-    let Attempt {
-        payload, layout, ..
-    } = attempt;
-    let is_beside_store = attempt.context.storage.is_beside_store;
-    let inputs = Inputs::new(attempt.coordinators, payload, is_beside_store);
-    let mut provided = Provided::default();
-    let all = payload.spec.artifacts();
-    for (folder, artifact) in with_folders(attempt, &all) {
-        let name = file_name(&artifact)?;
-        let failed = |error: String| {
-            TaskFailure::infrastructure(format!("cannot fetch artifact {name}: {error}"))
-        };
-        let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes.0, artifact.directory);
-        let blob = blob.map_err(|error| failed(error.to_string()).retryable(false))?;
-        let is_kept = attempt.home.is_some_and(|it| it.files.has_input(&folder));
-        let path = match is_kept {
-            true => Ok(folder.join(name)),
-            false => {
-                provided
-                    .add(attempt, &inputs, &artifact, &blob, &folder)
-                    .await
-            }
-        };
-        let mut path = match path {
-            Ok(path) => path,
-            Err(error) => {
-                let is_damaged = matches!(error, Error::Mismatch { .. } | Error::NotFound { .. });
-                let cause = if is_damaged {
-                    inputs.find_damage(&blob).await
-                } else {
-                    None
-                };
-                let remedy = if error.is_disk_full() {
-                    "; free some space on this agent, or request `disk`"
-                } else {
-                    ""
-                };
-                let message = cause.unwrap_or_else(|| format!("{error}{remedy}"));
-                return Err(failed(message).retryable(error.is_retryable()));
-            }
-        };
-        // Other paths and links lead to the cache.
-        if artifact.directory && !is_kept && path.starts_with(&folder) && !folder.is_symlink() {
-            file_order::restore(&payload.spec, &artifact, path.clone()).await?;
-            let is_applied = payload.spec.inputs.contains_key(workdir::EARLIER_FILES)
-                || payload.spec.given.as_ref() == Some(&artifact);
-            if name == KEPT_FILES && !is_applied {
-                let _ = fs::remove_file(path.join(KEPT_CHANGES));
-            }
-        }
-        if let Some(data) = external::read(&path) {
-            let folder = PathBuf::from(format!("{}-data", folder.display()));
-            path = provided
-                .add_external(attempt, secrets, &data, &folder)
-                .await?;
-            if data.is_reference && data.path().is_none() {
-                // A function would take a file's path for one on this machine.
-                provided.local.parts.insert(key(&artifact), data.url.into());
-            }
-        }
-        provided.local.paths.insert(key(&artifact), path);
-    }
-    for artifact in &all {
-        if let Some((whole, _)) = artifact.as_part() {
-            // The executor would read a file that a container must not see.
-            if whole.name.ends_with(External::ENDING) {
-                return Err(TaskFailure::permanent(
-                    "cannot read a part of external data; pass all of it to the step",
-                ));
-            }
-            if provided.local.parts.contains_key(&key(artifact)) {
-                continue;
-            }
-            let (path, part) = (provided.local.path(&whole)?.to_owned(), artifact.clone());
-            let for_step = layout.of_step(&payload.spec).for_step(&path);
-            let read = blocking(move || parts::read_all(&path, &for_step, &[part])).await??;
-            provided.local.parts.extend(read.values);
-        }
-    }
+    let (mut provided, all) = (Provided::default(), attempt.payload.spec.artifacts());
+    provided
+        .add_all(attempt, secrets, &all, &attempt.layout.inputs())
+        .await?;
     Ok(provided)
 }
 
 impl Provided {
+    /// Downloads artifacts of an attempt to folders in `root`.
+    pub(super) async fn add_all(
+        &mut self,
+        attempt: &Attempt<'_>,
+        secrets: &Secrets,
+        all: &[ArtifactRef],
+        root: &Path,
+    ) -> Result<(), TaskFailure> {
+        let Attempt {
+            payload, layout, ..
+        } = attempt;
+        let is_beside_store = attempt.context.storage.is_beside_store;
+        let inputs = Inputs::new(attempt.coordinators, payload, is_beside_store);
+        for (folder, artifact) in with_folders(attempt, all, root) {
+            let name = file_name(&artifact)?;
+            let failed = |error: String| {
+                TaskFailure::infrastructure(format!("cannot fetch artifact {name}: {error}"))
+            };
+            let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes.0, artifact.directory);
+            let blob = blob.map_err(|error| failed(error.to_string()).retryable(false))?;
+            let is_kept = attempt.home.is_some_and(|it| it.files.has_input(&folder));
+            let path = match is_kept {
+                true => Ok(folder.join(name)),
+                false => self.add(attempt, &inputs, &artifact, &blob, &folder).await,
+            };
+            let mut path = match path {
+                Ok(path) => path,
+                Err(error) => {
+                    let is_damaged =
+                        matches!(error, Error::Mismatch { .. } | Error::NotFound { .. });
+                    let cause = if is_damaged {
+                        inputs.find_damage(&blob).await
+                    } else {
+                        None
+                    };
+                    let remedy = if error.is_disk_full() {
+                        "; free some space on this agent, or request `disk`"
+                    } else {
+                        ""
+                    };
+                    let message = cause.unwrap_or_else(|| format!("{error}{remedy}"));
+                    return Err(failed(message).retryable(error.is_retryable()));
+                }
+            };
+            // Other paths and links lead to the cache.
+            if artifact.directory && !is_kept && path.starts_with(&folder) && !folder.is_symlink() {
+                file_order::restore(&payload.spec, &artifact, path.clone()).await?;
+                let is_applied = payload.spec.inputs.contains_key(EARLIER_FILES)
+                    || payload.spec.given.as_ref() == Some(&artifact);
+                if name == KEPT_FILES && !is_applied {
+                    let _ = fs::remove_file(path.join(KEPT_CHANGES));
+                }
+            }
+            if let Some(data) = external::read(&path) {
+                let folder = PathBuf::from(format!("{}-data", folder.display()));
+                path = self.add_external(attempt, secrets, &data, &folder).await?;
+                if data.is_reference && data.path().is_none() {
+                    // A function would take a file's path for one on this machine.
+                    self.local.parts.insert(key(&artifact), data.url.into());
+                }
+            }
+            self.local.paths.insert(key(&artifact), path);
+        }
+        for artifact in all {
+            if let Some((whole, _)) = artifact.as_part() {
+                // The executor would read a file that a container must not see.
+                if whole.name.ends_with(External::ENDING) {
+                    return Err(TaskFailure::permanent(
+                        "cannot read a part of external data; pass all of it to the step",
+                    ));
+                }
+                if self.local.parts.contains_key(&key(artifact)) {
+                    continue;
+                }
+                let (path, part) = (self.local.path(&whole)?.to_owned(), artifact.clone());
+                let for_step = layout.of_step(&payload.spec).for_step(&path);
+                let read = blocking(move || parts::read_all(&path, &for_step, &[part])).await??;
+                self.local.parts.extend(read.values);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the path of an artifact for the step.
     async fn add(
         &mut self,

@@ -3,7 +3,7 @@
 use std::io;
 
 use meson_core::run::LaunchKind;
-use meson_protocol::spark::{HIVE, is_spark};
+use meson_protocol::spark::is_spark;
 use meson_protocol::task::Started;
 
 use super::new_process::{cold, forked};
@@ -16,18 +16,8 @@ use crate::attempt::runner::{RunResult, StopSignal};
 use crate::environment;
 use crate::failure::TaskFailure;
 use crate::runtimes::docker;
-use crate::runtimes::reuse::warm::Home;
 use crate::runtimes::reuse::{Python, START};
 use crate::setup::secrets::Secrets;
-
-#[derive(Clone, Copy)]
-enum Start<'a> {
-    Cold,
-    /// Becomes a cold start if no template can fork it.
-    Forked,
-    Warm(&'a Home),
-    Container,
-}
 
 /// # Errors
 /// The step could not be started.
@@ -38,22 +28,13 @@ pub(super) async fn run(
     stop: &mut StopSignal,
 ) -> Result<RunResult, TaskFailure> {
     let (context, spec) = (attempt.context, &attempt.payload.spec);
-    let start = match (&spec.kind, attempt.home) {
-        (LaunchKind::Docker { .. }, _) => Start::Container,
-        (_, Some(home)) => Start::Warm(home),
-        _ if context.reuse.may_fork(attempt.payload) => Start::Forked,
-        _ => Start::Cold,
-    };
-    let name = match start {
-        Start::Container => return Box::pin(in_container(attempt, artifacts, secrets, stop)).await,
-        Start::Warm(_) => "warm",
-        // A template replaces it.
-        Start::Cold | Start::Forked => "cold",
-    };
+    if matches!(spec.kind, LaunchKind::Docker { .. }) {
+        return Box::pin(in_container(attempt, artifacts, secrets, stop)).await;
+    }
     let mut program = plan(context, spec, artifacts, attempt.layout)?;
     program.env.extend(environment::of_cluster(attempt.payload));
     if let Some(folder) = attempt.workdir.in_place() {
-        program.directory.clone_from(folder);
+        folder.clone_into(&mut program.directory);
     }
     program.secrets.clone_from(secrets.variables());
     if is_spark(spec) {
@@ -64,18 +45,22 @@ pub(super) async fn run(
         let supervisor = Supervisor::new(attempt, stop);
         return Box::pin(spark::run(attempt, launch, secrets, supervisor)).await;
     }
-    // A user's own command of this kind expects `spark-sql` too.
-    if spec.function == HIVE {
+    // In format 1, a user's own command can have this role.
+    if spec.role == meson_core::run::Role::Hive {
         installation(attempt, &mut program.env).await?;
     }
     if Python::of(spec).is_some() {
+        // A template replaces "cold".
+        let name = attempt.home.map_or("cold", |_| "warm");
         program.env.insert(START.to_owned(), name.to_owned());
     }
     let mut supervisor = Supervisor::new(attempt, stop);
-    let result = match start {
-        Start::Warm(home) => warm_runner::run(attempt, home, &program, supervisor).await,
-        Start::Forked => forked(attempt, &program, &mut supervisor).await,
-        _ => cold(attempt, &program, &mut supervisor).await,
+    let may_fork = context.reuse.may_fork(attempt.payload);
+    let result = match attempt.home {
+        Some(home) => warm_runner::run(attempt, home, &program, supervisor).await,
+        // It becomes a cold start if no template can fork it.
+        None if may_fork => forked(attempt, &program, &mut supervisor).await,
+        None => cold(attempt, &program, &mut supervisor).await,
     };
     result.map_err(|error| not_started(&program, &error))
 }

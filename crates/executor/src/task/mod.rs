@@ -22,6 +22,7 @@ mod exchange;
 mod external;
 mod file_order;
 mod fixed_folder;
+mod gathered;
 mod handover;
 mod inputs;
 mod launch;

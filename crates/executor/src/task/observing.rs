@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use meson_core::definition::IN_IMAGE;
 use meson_core::expression::Piece;
 use meson_core::run::judge::Work;
 use meson_core::run::{LaunchKind, LaunchSpec, Reads};
@@ -142,7 +141,7 @@ fn is_python(spec: &LaunchSpec) -> bool {
         LaunchKind::Docker {
             entrypoint: Some(words),
             ..
-        } if spec.env.contains_key(IN_IMAGE) => words,
+        } if spec.image.is_some() => words,
         _ => return false,
     };
     let first = words.first().map(|it| &it.0[..]);

@@ -17,6 +17,9 @@ pub const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Beside [`FILE_KEY`], the outline of a [long value](meson_core::expression::long).
 pub const OUTLINE_KEY: &str = "$outline";
 
+/// Coordinators read JSON of up to 127 levels, and their records and answers need some of these.
+const MAX_DEPTH: usize = 110;
+
 /// The limit for warnings about ignored lines. Further lines are counted: some steps write their log to the file.
 const MAX_WARNINGS: usize = 20;
 
@@ -112,8 +115,14 @@ pub fn parse(
         }
         total += text.len();
         match serde_json::from_str(text) {
+            Ok(value) if depth(&value) > MAX_DEPTH => {
+                return Err(too_deep(name));
+            }
             Ok(value) => {
                 outputs.values.insert(name.to_owned(), value);
+            }
+            Err(error) if error.to_string().starts_with("recursion limit") => {
+                return Err(too_deep(name));
             }
             Err(error) => {
                 let problem = format!("its value {:?} is not JSON ({error})", shortened(text));
@@ -145,6 +154,19 @@ pub fn parse(
         )));
     }
     Ok(outputs)
+}
+
+fn depth(value: &Value) -> usize {
+    let items = value.as_array().into_iter().flatten();
+    let parts = items.chain(value.as_object().into_iter().flat_map(|it| it.values()));
+    parts.map(|it| 1 + depth(it)).max().unwrap_or(0)
+}
+
+fn too_deep(name: &str) -> TaskFailure {
+    TaskFailure::permanent(format!(
+        "cannot store output {name}: it is more than {MAX_DEPTH} levels deep; write it to a file, and set the output to \
+         {{\"{FILE_KEY}\": \"path\"}}"
+    ))
 }
 
 /// Returns the path of an output that is a file.

@@ -12,9 +12,9 @@ use meson_artifacts::project::Index;
 use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
-use super::{Attempt, checkpoints, observing, project};
+use super::{Attempt, checkpoints, gathered, observing, project};
 use crate::attempt::layout::{EXCEPTION, Layout, SOCKET, WARNING};
-use crate::attempt::render::{as_file, with_paths};
+use crate::attempt::render::{ResultFiles, as_file, with_paths};
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
 use crate::runtimes::docker::ContainerUser;
@@ -123,6 +123,7 @@ pub(super) async fn download(
         }
     }
     let mut provided = provide(attempt, secrets).await?;
+    Box::pin(gathered::provide(attempt, secrets, &mut provided)).await?;
     provided.curves = checkpoints::restore(attempt).await?;
     if !attempt.files.knows(&inputs) {
         let kept = Arc::clone(attempt.files);
@@ -131,20 +132,22 @@ pub(super) async fn download(
     let artifacts = &provided.local;
     let step_layout = layout.of_step(spec);
     let values = values_file(spec, artifacts, &step_layout)?;
-    let mut files = vec![(layout.values(), values)];
+    let write = |file: &Path, text: &str, form: fn(&ResultFiles) -> &Path| {
+        artifacts.write(file, text, form).map_err(|error| {
+            TaskFailure::infrastructure(format!("cannot write {}: {error}", file.display()))
+        })
+    };
+    write(&layout.values(), &values, |it| &it.for_library)?;
     for (name, text) in long_values(spec, artifacts, &step_layout)? {
-        files.push((layout.inputs().join(name), text));
+        write(&layout.inputs().join(name), &text, |it| &it.with_paths)?;
     }
-    for (name, value) in &spec.inputs {
+    for (name, value) in spec.inputs.iter() {
         if as_file(value).is_none() {
             let json = with_paths(value, artifacts, &step_layout)?.to_string();
-            files.push((layout.inputs().join(input_file(name)), json));
+            write(&layout.inputs().join(input_file(name)), &json, |it| {
+                &it.with_paths
+            })?;
         }
-    }
-    for (file, text) in files {
-        fs::write(&file, text).map_err(|error| {
-            TaskFailure::infrastructure(format!("cannot write {}: {error}", file.display()))
-        })?;
     }
     if let Some(shared) = attempt.shared.cloned() {
         let opened = blocking(move || shared.open_to_group()).await?;

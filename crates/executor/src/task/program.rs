@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use meson_core::definition::IN_IMAGE;
 use meson_core::expression::ResolvedText;
 use meson_core::ids::RunId;
 use meson_core::run::{LaunchKind, LaunchSpec};
@@ -15,6 +14,7 @@ use crate::attempt::layout::Layout;
 use crate::attempt::render::{LocalArtifacts, Quoting, render};
 use crate::environment;
 use crate::failure::TaskFailure;
+use crate::mutex::lock;
 use crate::process::Program;
 use crate::settings::Settings;
 use crate::setup::library;
@@ -47,7 +47,7 @@ impl Inherited {
     fn with<T>(&self, run: &RunId, settings: &Settings, take: fn(&Computed) -> T) -> T {
         let folder = settings.shells.as_ref();
         let file = folder.map(|it| shell::content(it, run)).unwrap_or_default();
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.0);
         last.take_if(|known| known.file != file);
         take(last.get_or_insert_with(|| {
             let mut env = environment::inherited(std::env::vars(), &settings.sandbox);
@@ -142,7 +142,7 @@ pub(super) fn not_started(program: &Program, error: &io::Error) -> TaskFailure {
             "cannot start {name:?}: there is no such file; add it to the workflow's files, or correct the path, which \
              is relative to the workflow's folder"
         )),
-        io::ErrorKind::NotFound if let Some(image) = program.env.get(IN_IMAGE) => {
+        io::ErrorKind::NotFound if let Some(image) = program.env.get(environment::IMAGE) => {
             TaskFailure::not_in_image(name, image)
         }
         io::ErrorKind::NotFound => TaskFailure::permanent(format!(

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use futures::StreamExt;
 use meson_artifacts::project::{Index, Part};
-use meson_artifacts::{BlobKind, BlobRef, BlobSource, Cache, Cached, Digest, Error, Wanted};
+use meson_artifacts::{BlobRef, BlobSource, Cache, Cached, Digest, Error, Wanted};
 
 use super::Attempt;
 use super::retention::{keeps_project, remove_old};
@@ -82,12 +82,7 @@ async fn download(
         .await;
     if let Err(Error::Mismatch { expected, .. }) = &cached {
         // The next submission then sends this chunk again.
-        let chunk = BlobRef {
-            digest: *expected,
-            bytes: 0,
-            kind: BlobKind::File,
-        };
-        source.find_damage(&chunk).await;
+        source.find_damage(&BlobRef::file(*expected, 0)).await;
     }
     Ok((part.key(), cached?))
 }

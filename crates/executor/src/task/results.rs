@@ -86,7 +86,7 @@ impl<'a> Results<'a> {
     fn own_file(&self, path: &Path) -> Option<PathBuf> {
         // A warm process or a dynamic function may still have the file open.
         let path = path.canonicalize().ok().filter(|_| {
-            self.attempt.home.is_none() && !self.attempt.payload.spec.options.dynamic
+            self.attempt.home.is_none() && self.attempt.payload.spec.dynamic.is_none()
         })?;
         let meta = fs::metadata(&path).ok()?;
         let is_own = meta.is_file() && meta.nlink() == 1 && meta.uid() == Uid::effective().as_raw();

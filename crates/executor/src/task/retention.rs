@@ -6,8 +6,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use meson_artifacts::project::{Index, Part};
 use meson_artifacts::remove_folder;
@@ -15,6 +15,7 @@ use meson_core::run::LaunchKind;
 use meson_protocol::task::TaskPayload;
 
 use crate::attempt::layout::Layout;
+use crate::mutex::lock;
 use crate::runtimes::reuse::Python;
 use crate::runtimes::reuse::files::{Files, Keeps};
 use crate::runtimes::reuse::tree::Tree;
@@ -54,7 +55,12 @@ impl Content {
     /// Returns `None` for a container, which gets a folder with other permissions.
     fn of(payload: &TaskPayload) -> Option<Self> {
         let spec = &payload.spec;
-        let code = (&payload.bundle, Python::of(spec), spec.env.keys());
+        let code = (
+            &payload.bundle,
+            Python::of(spec),
+            spec.env.keys(),
+            spec.workdir.is_some(),
+        );
         (!matches!(spec.kind, LaunchKind::Docker { .. })).then(|| Self {
             owner: spec.owner.key(),
             code: format!("{code:?}"),
@@ -67,15 +73,14 @@ pub(super) fn keeps_project(payload: &TaskPayload) -> bool {
     !matches!(payload.spec.kind, LaunchKind::Docker { .. })
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Returns the oldest item if there are too many.
-fn push<T>(queue: &Mutex<VecDeque<T>>, item: T, limit: usize) -> Option<T> {
-    let mut queue = lock(queue);
+/// Removes and returns the oldest items if there are too many, or if their projects are too large. `bytes` returns the size of one.
+fn push<T>(queue: &Mutex<VecDeque<T>>, item: T, limit: usize, bytes: fn(&T) -> u64) -> Vec<T> {
+    let (mut queue, mut surplus) = (lock(queue), Vec::new());
     queue.push_back(item);
-    (queue.len() > limit).then(|| queue.pop_front())?
+    while queue.len() > limit || queue.iter().map(bytes).sum::<u64>() > SPARE_PROJECT_BYTES {
+        surplus.extend(queue.pop_front());
+    }
+    surplus
 }
 
 impl Retention {
@@ -119,18 +124,10 @@ impl Retention {
             std::fs::rename(work, target).ok().map(|()| tree)
         };
         let tree = blocking(moved).await.ok()??;
-        let mut surplus = Vec::new();
-        {
-            let mut projects = lock(&self.projects);
-            projects.push_back((payload.spec.owner.key(), folder, tree));
-            while projects.len() > SPARE_FOLDERS
-                || projects.iter().map(|it| it.2.bytes).sum::<u64>() > SPARE_PROJECT_BYTES
-            {
-                surplus.extend(projects.pop_front().map(|it| it.1));
-            }
-        }
+        let project = (payload.spec.owner.key(), folder, tree);
+        let surplus = push(&self.projects, project, SPARE_FOLDERS, |it| it.2.bytes);
         if !surplus.is_empty() {
-            delete(surplus).await;
+            delete(surplus.into_iter().map(|it| it.1).collect()).await;
         }
         Some(())
     }
@@ -143,17 +140,8 @@ impl Retention {
 
     /// Notes the large project that a failed task leaves for inspection, and deletes the oldest ones.
     pub(super) async fn limit_failed(&self, work: PathBuf, bytes: u64) {
-        let mut surplus = Vec::new();
-        {
-            let mut failed = lock(&self.failed);
-            failed.push_back((work, bytes));
-            while failed.len() > KEPT_TASKS
-                || failed.iter().map(|it| it.1).sum::<u64>() > SPARE_PROJECT_BYTES
-            {
-                surplus.extend(failed.pop_front().map(|it| it.0));
-            }
-        }
-        delete(surplus).await;
+        let surplus = push(&self.failed, (work, bytes), KEPT_TASKS, |it| it.1);
+        delete(surplus.into_iter().map(|it| it.0).collect()).await;
     }
 
     fn spare_path(&self, files: &Files) -> PathBuf {
@@ -176,7 +164,7 @@ impl Retention {
                 }
             };
         }
-        if let Some((_, oldest)) = push(&self.spare, (content, spare), SPARE_FOLDERS) {
+        for (_, oldest) in push(&self.spare, (content, spare), SPARE_FOLDERS, |_| 0) {
             delete(vec![oldest.layout.root().to_owned()]).await;
         }
         Some(())
@@ -203,7 +191,7 @@ impl Retention {
             }
         }
         if !kept.is_empty() {
-            surplus.extend(push(&self.ended, kept, KEPT_TASKS).unwrap_or_default());
+            surplus.extend(push(&self.ended, kept, KEPT_TASKS, |_| 0).concat());
         }
         if !surplus.is_empty() {
             delete(surplus).await;

@@ -15,7 +15,6 @@ use super::Attempt;
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::{METRICS, STACKS};
 use crate::attempt::masking::Masker;
-use crate::client::coordinators::REQUEST_TIMEOUT;
 use crate::failure::truncate;
 use crate::telemetry::stacks;
 
@@ -171,10 +170,7 @@ impl<'a> Watchdog<'a> {
     /// Returns `None` if no coordinator has accepted the heartbeat.
     async fn send(&self, beat: &Heartbeat) -> Option<Instruction> {
         let coordinators = self.attempt.coordinators;
-        let path = format!("/v1/tasks/{}/heartbeat", coordinators.task());
-        let response = coordinators.request(REQUEST_TIMEOUT, |client, url| {
-            client.post(format!("{url}{path}")).json(beat)
-        });
+        let response = coordinators.call("heartbeat", |client, url| client.post(url).json(beat));
         response.await.ok()?.json().await.ok()
     }
 }

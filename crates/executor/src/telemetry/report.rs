@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use crate::attempt::changes::{Changes, WRITTEN};
 use crate::attempt::folder::Folder;
 use crate::attempt::masking::Masker;
-use crate::client::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
+use crate::client::coordinators::{Coordinators, short_body};
 
 /// The shortest pause between two searches for changed files.
 const READ_EVERY: Duration = Duration::from_secs(2);
@@ -96,10 +96,10 @@ impl Report {
     /// Sends a file. Returns false if the executor should try again later.
     async fn send(&self, name: &str, bytes: Vec<u8>) -> bool {
         let body = bytes::Bytes::from(self.masker.mask_file(&bytes));
-        let path = format!("/v1/tasks/{}/report/{name}", self.coordinators.task());
-        let response = self.coordinators.request(REQUEST_TIMEOUT, |client, url| {
-            client.put(format!("{url}{path}")).body(body.clone())
-        });
+        let route = format!("report/{name}");
+        let response = self
+            .coordinators
+            .call(&route, |client, url| client.put(url).body(body.clone()));
         match response.await {
             Ok(response) if response.status().is_success() => true,
             Ok(response) => {

@@ -1,6 +1,6 @@
 //! The requests of a worker to the broker of its pool. See [`meson_protocol::worker`].
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,8 +10,9 @@ use meson_protocol::worker::{MAX_WORKER_BYTES, WorkerAnswer, WorkerRequest};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use crate::client::coordinators::{self, Coordinators, REQUEST_TIMEOUT};
+use crate::client::coordinators::{self, Coordinators};
 use crate::client::retry::Retry;
+use crate::mutex::lock;
 use crate::worker::window::Window;
 
 /// A worker without a window ends if no coordinator answers for this time. The resource manager then keeps its result.
@@ -36,7 +37,7 @@ impl SharedWindow {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Window> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(crate) fn now(&self) -> u64 {
@@ -129,10 +130,9 @@ impl Broker {
     async fn ask(&self, request: &WorkerRequest) -> Result<WorkerAnswer, RequestError> {
         let body = request.encode().map(Bytes::from);
         let body = body.map_err(|error| RequestError::Refused(error.to_string()))?;
-        let path = format!("/v1/tasks/{}/worker", self.coordinators.task());
-        let response = self.coordinators.request(REQUEST_TIMEOUT, |client, url| {
-            client.post(format!("{url}{path}")).body(body.clone())
-        });
+        let response = self
+            .coordinators
+            .call("worker", |client, url| client.post(url).body(body.clone()));
         let response = response.await.map_err(RequestError::Failed)?;
         if !response.status().is_success() {
             return Err(RequestError::Refused(

@@ -3,7 +3,7 @@
 use meson_protocol::task::{ExecutorMessage, TaskPayload};
 use tokio::sync::mpsc;
 
-use crate::client::coordinators::{Clients, Coordinators, REQUEST_TIMEOUT};
+use crate::client::coordinators::{Clients, Coordinators};
 
 /// Messages that wait to be sent. Others are dropped.
 const MESSAGES: usize = 4;
@@ -16,11 +16,10 @@ pub(crate) fn sender(
     let coordinators = Coordinators::of(http, attempt, &attempt.spec.task.to_string()).ok()?;
     let (sender, mut messages) = mpsc::channel::<ExecutorMessage>(MESSAGES);
     tokio::spawn(async move {
-        let path = format!("/v1/tasks/{}/messages", coordinators.task());
         while let Some(message) = messages.recv().await {
             let Ok(body) = message.encode() else { continue };
-            let sent = coordinators.request(REQUEST_TIMEOUT, |client, url| {
-                client.post(format!("{url}{path}")).body(body.clone())
+            let sent = coordinators.call("messages", |client, url| {
+                client.post(url).body(body.clone())
             });
             if let Err(error) = sent.await {
                 tracing::debug!(error, "cannot send a message to a coordinator");

@@ -166,62 +166,52 @@ impl Worker {
         ended
     }
 
+    /// Runs one attempt.
+    ///
+    /// `events` belong to the task, so only the first attempt uses them. The others send their progress to a coordinator,
+    /// unless the broker needs it to start more async steps.
     async fn attempt(&mut self, payload: &TaskPayload, is_first: bool) -> Ended {
         let start = Instant::now();
-        let (stop, events) = (&mut self.stop, &self.events);
-        let (outcome, is_stopped) = attempt(&self.context, payload, stop, events, is_first).await;
+        let (context, stop, events) = (&self.context, &mut self.stop, &self.events);
+        let (sender, mut received) = mpsc::channel(EVENT_QUEUE);
+        let (stop_attempt, signal) = StopSignal::new();
+        let sender = EventSender::new(&payload.spec.task, sender);
+        let payload_of_run = Box::new(payload.clone());
+        // It deletes the files of the attempt after its last event.
+        tokio::spawn(task::run(context.clone(), payload_of_run, signal, sender));
+        let mut messages = None;
+        let is_for_broker = payload.spec.resources.is_for_waiting() && !context.settings.is_job;
+        let (outcome, is_stopped) = loop {
+            let event = tokio::select! {
+                event = received.recv() => event.map(|(_, event)| event),
+                grace = stop.requested() => {
+                    stop_attempt.send_replace(Some(Stop { grace, limit: stop.limit() }));
+                    continue;
+                }
+            };
+            match (event, is_first) {
+                (None, _) => break (Outcome::panicked(), true),
+                (Some(TaskEvent::Ended(outcome)), _) => {
+                    break (outcome, stop_attempt.borrow().is_some());
+                }
+                (Some(event), true) => events.send(event).await,
+                (Some(event @ TaskEvent::Message(_)), false) if is_for_broker => {
+                    events.send(event).await
+                }
+                (Some(TaskEvent::Started(_)), false) => {}
+                (Some(TaskEvent::Message(message)), false) => {
+                    let connect = || messages::sender(&context.http, payload);
+                    if let Some(to) = messages.get_or_insert_with(connect) {
+                        let _ = to.try_send(message);
+                    }
+                }
+            }
+        };
         let micros = start.elapsed().as_micros() as u64;
         Ended {
             outcome,
             is_stopped,
             micros,
-        }
-    }
-}
-
-/// Runs one attempt. Returns its outcome, and whether a stop was requested.
-///
-/// `events` belong to the task, so only the first attempt uses them. The others send their progress to a coordinator,
-/// unless the broker needs it to start more async steps.
-async fn attempt(
-    context: &Arc<Context>,
-    payload: &TaskPayload,
-    stop: &mut StopSignal,
-    events: &EventSender,
-    is_first: bool,
-) -> (Outcome, bool) {
-    let (sender, mut received) = mpsc::channel(EVENT_QUEUE);
-    let (stop_attempt, signal) = StopSignal::new();
-    let sender = EventSender::new(&payload.spec.task, sender);
-    let payload_of_run = Box::new(payload.clone());
-    // It deletes the files of the attempt after its last event.
-    tokio::spawn(task::run(context.clone(), payload_of_run, signal, sender));
-    let mut messages = None;
-    let is_for_broker = payload.spec.resources.is_for_waiting() && !context.settings.is_job;
-    loop {
-        let event = tokio::select! {
-            event = received.recv() => event.map(|(_, event)| event),
-            grace = stop.requested() => {
-                stop_attempt.send_replace(Some(Stop { grace, limit: stop.limit() }));
-                continue;
-            }
-        };
-        match (event, is_first) {
-            (None, _) => return (Outcome::panicked(), true),
-            (Some(TaskEvent::Ended(outcome)), _) => {
-                return (outcome, stop_attempt.borrow().is_some());
-            }
-            (Some(event), true) => events.send(event).await,
-            (Some(event @ TaskEvent::Message(_)), false) if is_for_broker => {
-                events.send(event).await
-            }
-            (Some(TaskEvent::Started(_)), false) => {}
-            (Some(TaskEvent::Message(message)), false) => {
-                let connect = || messages::sender(&context.http, payload);
-                if let Some(to) = messages.get_or_insert_with(connect) {
-                    let _ = to.try_send(message);
-                }
-            }
         }
     }
 }

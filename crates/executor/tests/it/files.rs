@@ -174,7 +174,7 @@ async fn output_is_stored_after_an_expired_signature() {
     assert_eq!(coordinator.state().expired, Some(3));
     // Another owner has another cache.
     let mut second = shell("r-1.b.1", "seq 1000000 | cmp - $MESON_INPUT_LINES");
-    (second.coordinators, second.spec.inputs) = (first.coordinators, made);
+    (second.coordinators, second.spec.inputs) = (first.coordinators, made.into());
     second.spec.owner = "other".into();
     coordinator.state().cut_after = Some(1000);
     agent.succeed(&second).await;

@@ -194,7 +194,7 @@ async fn own_command_of_the_kind_hive_finds_spark_sql() {
     let agent = Agent::with(&[("MESON_SPARK_HOMES", &home), ("PATH", "/usr/bin:/bin")]).await;
     let script = r#"test "$(command -v spark-sql)" = "$SPARK_HOME/bin/spark-sql""#;
     let mut payload = shell("s-1.query.1", script);
-    payload.spec.function = "hive".to_owned();
+    payload.spec.role = meson_core::run::Role::Hive;
     let status = agent.end(&agent.launch(&payload)).await;
     assert_eq!(status.state, TaskState::Finished, "{:?}", status.message);
 }

@@ -42,6 +42,8 @@ fn texts_of(spec: &LaunchSpec) -> BTreeSet<&str> {
         LaunchKind::Argv(words) | LaunchKind::Spark { args: words, .. } => words.iter().collect(),
         _ => Vec::new(),
     };
+    let folder = spec.workdir.iter().flat_map(|it| &it.in_place);
+    found.extend(folder.map(|it| it.path.as_str()));
     let pieces = command.into_iter().chain(spec.env.values());
     for piece in pieces.flat_map(|it| &it.0) {
         if let Piece::Text(text) = piece {

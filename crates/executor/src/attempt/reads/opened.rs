@@ -3,13 +3,15 @@
 use std::collections::{HashMap, HashSet};
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::{fs, io};
 
 use meson_core::run::reads::Paths;
 use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use tokio::net::unix::pipe;
+
+use crate::mutex::lock;
 
 /// A file that is moved away may be read under its new name.
 const USES: AddWatchFlags = AddWatchFlags::IN_OPEN.union(AddWatchFlags::IN_MOVED_FROM);
@@ -35,10 +37,6 @@ struct Project {
     /// Its files and folders. Other names are the step's own: they differ between its attempts, and can contain a secret.
     paths: HashSet<String>,
     opened: Paths,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Watcher {

@@ -11,7 +11,6 @@ use bollard::models::{
     ContainerCreateBody, DeviceRequest, HostConfig, HostConfigLogConfig, ImageInspect, Mount,
     PortBinding, ResourcesUlimits,
 };
-use meson_core::definition::IN_IMAGE;
 use meson_core::resources::Resources;
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::token::Secret;
@@ -118,7 +117,7 @@ impl Container {
         let mut env = env;
         crate::setup::python::add_import_path(&inside, &mut env);
         library::set_variables(Path::new(library::IN_CONTAINER), &mut env);
-        if env.contains_key(IN_IMAGE) {
+        if spec.image.is_some() {
             environment::limit_threads(spec, &mut env);
             let scratch = inside.for_step(&inside.scratch()).display().to_string();
             for name in ["HOME", "TMPDIR", "MESON_SCRATCH"] {
@@ -164,7 +163,7 @@ impl Container {
 
     /// Returns whether it runs a command of the workflow, such as a function, and not a program of the image.
     pub(crate) fn runs_command(&self) -> bool {
-        self.env.contains_key(IN_IMAGE)
+        self.env.contains_key(environment::IMAGE)
     }
 
     pub(crate) fn mount_models(&mut self, folder: &Path) {

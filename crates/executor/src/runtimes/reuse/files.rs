@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::SystemTime;
 
 use super::listing::{Listing, Version, remove};
@@ -17,6 +17,7 @@ use super::tree::Tree;
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::{Layout, STACKS};
 use crate::attempt::reads::Observation;
+use crate::mutex::lock;
 
 /// A larger bundle gets no seal, because the main thread checks it.
 const MAX_SEALED: usize = 256;
@@ -86,13 +87,11 @@ impl Files {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub fn observation(&self) -> MutexGuard<'_, Observation> {
-        self.observation
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.observation)
     }
 
     /// Returns whether the main thread may list the bundle.

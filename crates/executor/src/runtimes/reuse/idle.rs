@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use meson_core::resources::Resources;
@@ -10,6 +10,7 @@ use meson_procfs::usable_memory;
 use tokio::time::{Instant, sleep_until};
 
 use super::Key;
+use crate::mutex::lock;
 
 /// The limit grows with the attempts that have run at once. Otherwise, each wave of async calls would start new processes.
 const MAX_PROCESSES: usize = 64;
@@ -64,10 +65,6 @@ impl State {
 pub(super) struct IdleProcesses {
     state: Arc<Mutex<State>>,
     keep: Duration,
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl IdleProcesses {

@@ -14,7 +14,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use meson_core::resources::Resources;
 use meson_protocol::task::TaskPayload;
@@ -27,6 +27,7 @@ use super::idle::{self, IdleProcesses};
 use super::listing::remove;
 use super::{Key, PYTHON_VERSION, Python, Reservation, Reuse, START, split_variables};
 use crate::attempt::layout::Layout;
+use crate::mutex::lock;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimiter;
 use crate::process::{Program, StepProcess};
@@ -159,7 +160,7 @@ impl Reuse {
         let mut new = None;
         let step = request.step(environment);
         let cell = {
-            let mut state = self.templates.state();
+            let mut state = lock(&self.templates.0);
             if state.plans.len() + state.refusals.len() > MAX_REMEMBERED {
                 state.plans.clear();
                 state.refusals.clear();
@@ -175,7 +176,7 @@ impl Reuse {
         loop {
             let imports = &plan.imports[..count];
             let key = Key::of(&(environment.0, imports));
-            let refusal = || self.templates.state().refusals.get(&key).copied();
+            let refusal = || lock(&self.templates.0).refusals.get(&key).copied();
             if let Some(possible) = refusal() {
                 count = possible?;
                 continue;
@@ -191,7 +192,7 @@ impl Reuse {
             let mut template = match loaded {
                 Ok(template) => template,
                 Err(possible) => {
-                    self.templates.state().refusals.insert(key, possible);
+                    lock(&self.templates.0).refusals.insert(key, possible);
                     continue;
                 }
             };
@@ -222,7 +223,7 @@ impl Reuse {
     }
 
     fn lease(&self, key: Key, resources: &Resources) -> Lease {
-        let mut state = self.templates.state();
+        let mut state = lock(&self.templates.0);
         let found = state.slots.get(&key).and_then(Weak::upgrade);
         let slot = found.unwrap_or_else(|| {
             let slot = Arc::default();
@@ -238,12 +239,6 @@ impl Reuse {
             resources: *resources,
             _reservation: self.reserve(resources),
         }
-    }
-}
-
-impl Templates {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -296,7 +291,9 @@ impl Request<'_> {
             fs::write(layout.work().join(PYTHON_VERSION), version)?;
         }
         let mut program = Program {
-            argv: ["python3", "-m", "meson.forks"].map(str::to_owned).into(),
+            argv: ["python3", "-m", "meson._agent.forks"]
+                .map(str::to_owned)
+                .into(),
             directory: layout.work(),
             read_only: Vec::new(),
             ..self.program.clone()

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meson_artifacts::External;
-use meson_core::definition::{PYTHON_ENVIRONMENT, USED_AGAIN};
+use meson_core::definition::PYTHON_ENVIRONMENT;
 use meson_core::resources::Resources;
 use meson_protocol::task::TaskPayload;
 use nix::unistd::Uid;
@@ -24,6 +24,7 @@ use super::files::{Files, Keeps};
 use super::template::{self, Lease};
 use super::{Key, Python, Reuse, Variables, idle, split_variables};
 use crate::attempt::layout::Layout;
+use crate::mutex::lock;
 use crate::process::Program;
 use crate::process::sys::can_protect_folders;
 use crate::process::usage::TickCarry;
@@ -65,9 +66,12 @@ impl Reuse {
         }
         let code = (&payload.bundle, &spec.kind);
         let packages = spec.inputs.get(PYTHON_ENVIRONMENT);
-        let mut env = spec.env.clone();
-        env.remove(USED_AGAIN);
-        let settings = (&env, spec.params.digest(), &spec.resources, packages);
+        let settings = (
+            (&spec.env, spec.threads),
+            spec.params.digest(),
+            &spec.resources,
+            packages,
+        );
         // A path on shared storage stays the same when its content changes.
         let mut external = spec.artifacts();
         external.retain(|it| it.name.ends_with(External::ENDING));
@@ -110,10 +114,6 @@ impl Reuse {
         }
         false
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A process for an attempt.
@@ -159,7 +159,7 @@ impl Reuse {
             }
         }
         let (spec, mut program) = (&attempt.payload.spec, attempt.program.clone());
-        "meson.warm".clone_into(&mut program.argv[2]);
+        "meson._agent.warm".clone_into(&mut program.argv[2]);
         program.read_only.clear();
         let memory = attempt.memory.limit(spec.resources.mem.0);
         let server = Server::spawn(&program, &spec.task.to_string(), attempt.children, memory)?;

@@ -296,7 +296,7 @@ mod tests {
         let mut spec = spec("r-1.users.1", "");
         let words = ["sh", "-c", "an old script", "hive", "", "-e", "SELECT 1"];
         spec.kind = LaunchKind::Argv(words.iter().chain(options).map(|it| plain(it)).collect());
-        spec.function = "hive".to_owned();
+        spec.role = meson_core::run::Role::Hive;
         spec
     }
 

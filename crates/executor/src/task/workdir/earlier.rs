@@ -9,6 +9,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use meson_core::definition::EARLIER_FILES;
 use meson_core::expression::ArtifactRef;
 use meson_core::run::LaunchSpec;
 use serde::Deserialize;
@@ -21,8 +22,6 @@ use crate::attempt::layout::Layout;
 use crate::attempt::render::LocalArtifacts;
 use crate::failure::TaskFailure;
 
-/// The output `files` of each script: a list for a loop, and null if it has not succeeded.
-pub(in crate::task) const FILES: &str = "earlier_files";
 /// An [`Order`] as JSON.
 const ORDER: &str = "earlier_order";
 const MAX_NOTES: usize = 10;
@@ -65,7 +64,7 @@ type Last<'c> = BTreeMap<&'c Path, Vec<(usize, &'c Change)>>;
 impl Earlier {
     pub(super) fn of(spec: &LaunchSpec, local: &LocalArtifacts) -> Result<Self, TaskFailure> {
         let (Some(Value::Array(values)), Some(Value::String(order))) =
-            (spec.inputs.get(FILES), spec.inputs.get(ORDER))
+            (spec.inputs.get(EARLIER_FILES), spec.inputs.get(ORDER))
         else {
             return Ok(Self::default());
         };
@@ -73,11 +72,11 @@ impl Earlier {
         let order = order.filter(|it| it.scripts.len() == values.len() && values.len() <= 128);
         let invalid = || {
             TaskFailure::permanent(format!(
-                "cannot read the inputs {FILES} and {ORDER}: Meson sets them; rename yours"
+                "cannot read the inputs {EARLIER_FILES} and {ORDER}: Meson sets them; rename yours"
             ))
         };
         let (order, mut rest) = (order.ok_or_else(invalid)?, spec.clone());
-        rest.inputs.remove(FILES);
+        rest.inputs = spec.inputs.only(|name| name != EARLIER_FILES).into();
         let others = BTreeSet::from_iter(rest.artifacts().into_iter().map(|it| it.digest));
         let mut left = Vec::from_iter(
             values

@@ -3,45 +3,33 @@
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use meson_core::definition::InPlace;
 use meson_core::ids::RunId;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
-use serde::Deserialize;
 
-#[derive(Debug, Deserialize)]
-pub(super) struct InPlace {
-    pub(super) path: PathBuf,
-    /// A shared file system has the same number on each machine. Another folder with this path does not.
-    inode: u64,
-    /// Whether a later run may reuse the result, if the files that Python has read are unchanged.
-    #[serde(default)]
-    pub(super) is_reusable: bool,
+pub(super) fn check(place: &InPlace, host: &str) -> Result<(), String> {
+    let cause = match std::fs::metadata(&place.path) {
+        Ok(found) if found.is_dir() && found.ino() == place.inode => return Ok(()),
+        Ok(_) => "it is another folder than the one that you have submitted".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(format!(
+        "cannot run in {} on {host}: {cause}; use a folder that the pool shares, or run in a copy",
+        place.path
+    ))
 }
 
-impl InPlace {
-    pub(super) fn check(&self, host: &str) -> Result<(), String> {
-        let cause = match self.path.metadata() {
-            Ok(found) if found.is_dir() && found.ino() == self.inode => return Ok(()),
-            Ok(_) => "it is another folder than the one that you have submitted".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        Err(format!(
-            "cannot run in {} on {host}: {cause}; use a folder that the pool shares, or run in a copy",
-            self.path.display()
-        ))
-    }
-
-    /// Returns the paths to search for the kept ones, by their names. A folder for results is often a link to a larger disk.
-    pub(super) fn roots(&self, keep: &[PathBuf]) -> Vec<(PathBuf, PathBuf)> {
-        let root = |name: &PathBuf| {
-            let path = self.path.join(name);
-            (name.clone(), path.canonicalize().unwrap_or(path))
-        };
-        keep.iter().map(root).collect()
-    }
+/// Returns the paths to search for the kept ones, by their names. A folder for results is often a link to a larger disk.
+pub(super) fn roots(place: &InPlace, keep: &[PathBuf]) -> Vec<(PathBuf, PathBuf)> {
+    let root = |name: &PathBuf| {
+        let path = Path::new(&place.path).join(name);
+        (name.clone(), path.canonicalize().unwrap_or(path))
+    };
+    keep.iter().map(root).collect()
 }
 
 /// Shows other runs that a run uses a folder, until it is dropped.

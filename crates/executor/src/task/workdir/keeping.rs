@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use meson_artifacts::Links;
@@ -16,6 +15,7 @@ use super::written::{self, Files, Kind, Roots};
 use super::{FEW_ENTRIES, Workdir, failure, list, placing, warn};
 use crate::attempt::masking::Masker;
 use crate::failure::TaskFailure;
+use crate::mutex::lock;
 use crate::setup::secrets::Secrets;
 use crate::setup::storage::blocking;
 use crate::task::Attempt;
@@ -320,7 +320,7 @@ impl Workdir {
             others: mut lost,
             ..
         } = self.written(attempt).await.unwrap_or_default();
-        let stored = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
+        let stored = lock(&self.stored);
         let is_kept = stored.contains(&attempt.layout.kept());
         if !is_kept {
             lost.append(&mut kept);

@@ -16,26 +16,24 @@ mod written;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use meson_artifacts::Links;
-use meson_core::expression::Piece;
+use meson_core::definition::{InPlace, WORKDIR};
 use meson_core::run::{LaunchKind, LaunchSpec};
 
 use self::differences::Surroundings;
-pub(super) use self::earlier::FILES as EARLIER_FILES;
-use self::in_place::{InPlace, Presence};
+use self::in_place::Presence;
 use self::settings::Settings;
 use self::written::{Files, Roots};
 use super::{Attempt, exchange};
 use crate::attempt::layout::Layout;
 use crate::attempt::render::{LocalArtifacts, Quoting, render};
 use crate::failure::TaskFailure;
+use crate::mutex::lock;
 use crate::setup::secrets::Secrets;
 use crate::setup::storage::blocking;
 
-/// The variable with the [`Settings`] of a step, as JSON.
-const VARIABLE: &str = "MESON_WORKDIR";
 /// The name of the checkpoint's folder among them, unless the step has chosen one.
 const CHECKPOINT: &str = "meson-checkpoint";
 /// A listing of this many entries is faster than the change to another thread.
@@ -81,13 +79,14 @@ async fn list(roots: &Roots) -> Result<Files, TaskFailure> {
 }
 
 fn invalid(cause: String) -> TaskFailure {
-    TaskFailure::permanent(format!("cannot use {VARIABLE}: {cause}; correct it"))
+    TaskFailure::permanent(format!("cannot use {WORKDIR}: {cause}; correct it"))
 }
 
 /// Returns whether a step needs neither the files of its workflow nor those of earlier attempts.
 pub(super) fn runs_in_place(spec: &LaunchSpec) -> bool {
-    matches!(spec.env.get(VARIABLE).map(|it| &it.0[..]), Some([Piece::Text(text)])
-        if Settings::parse(text).is_ok_and(|it| it.in_place.is_some()))
+    spec.workdir
+        .as_ref()
+        .is_some_and(|it| it.in_place.is_some())
 }
 
 /// Adds a warning about the step to its run, or else to its log. A shell script may read the log of a command.
@@ -109,24 +108,31 @@ impl Workdir {
     ) -> Result<(), TaskFailure> {
         let (spec, masker) = (&attempt.payload.spec, &secrets.masker());
         let layout = attempt.layout.of_step(spec);
-        let settings = match spec.env.get(VARIABLE) {
-            Some(_) if attempt.home.is_some() => return Err(invalid("the step is warm".into())),
-            Some(text) => Settings::parse(&render(text, Quoting::Plain, local, &layout)?),
-            None => Ok(Settings::default()),
+        let requested = match (&spec.workdir, spec.env.get(WORKDIR)) {
+            (None, Some(text)) => {
+                let text = render(text, Quoting::Plain, local, &layout)?;
+                let expected = |it| format!(r#"it must be JSON like {{"keep": ["out"]}}: {it}"#);
+                Some(serde_json::from_str(&text).map_err(|it| invalid(expected(it)))?)
+            }
+            (typed, _) => typed.clone(),
         };
-        let mut settings = settings.map_err(invalid)?;
+        let is_requested = requested.is_some();
+        if is_requested && attempt.home.is_some() {
+            return Err(invalid("the step is warm".into()));
+        }
+        let mut settings = Settings::of(requested.unwrap_or_default()).map_err(invalid)?;
         if let Some(folder) = settings.in_place.take() {
             return Box::pin(self.enter(attempt, folder, settings, secrets)).await;
         }
         let mut roots = vec![(PathBuf::new(), layout.work())];
-        if spec.env.contains_key(VARIABLE) {
+        if is_requested {
             let filled = Vec::from_iter(settings.data.keys().chain(&settings.checkpoint));
             self.surroundings
                 .get_or_init(|| Surroundings::take(&layout, &filled));
             roots.extend(Box::pin(filling::fill(attempt, local, &settings, masker)).await?);
         }
         // The listing of the bundle already has all files.
-        let is_listed = attempt.files.has_bundle() && !spec.env.contains_key(VARIABLE);
+        let is_listed = attempt.files.has_bundle() && !is_requested;
         let listed = match is_listed {
             true => Ok(Files::new()),
             false => list(&roots.as_slice().into()).await,
@@ -178,16 +184,14 @@ impl Workdir {
         if matches!(spec.kind, LaunchKind::Docker { .. }) {
             return Err(invalid("a container cannot run in place".into()));
         }
-        folder
-            .check(attempt.context.host())
-            .map_err(TaskFailure::permanent)?;
+        in_place::check(&folder, attempt.context.host()).map_err(TaskFailure::permanent)?;
         if let Some(presence) = Presence::show(&folder, &spec.task.run)
             && self.presence.get_or_init(|| presence).sees_other_run()
         {
             warn(attempt, OTHER_RUN, secrets).await;
         }
         if !settings.keep.is_empty() {
-            let roots = folder.roots(&settings.keep).into();
+            let roots = in_place::roots(&folder, &settings.keep).into();
             // A script can build on the files of earlier runs, so a named folder counts as a whole. Trials share it.
             let has_all = settings.keep.iter().any(|it| it.as_os_str().is_empty());
             let files = match has_all || spec.metric.is_some() {
@@ -207,13 +211,14 @@ impl Workdir {
     }
 
     /// Returns the folder of the user in which the process runs.
-    pub(super) fn in_place(&self) -> Option<&PathBuf> {
-        self.in_place.get().map(|it| &it.path)
+    pub(super) fn in_place(&self) -> Option<&Path> {
+        self.in_place.get().map(|it| Path::new(&it.path))
     }
 
     /// Returns the folder in which the process runs.
     pub(super) fn of_process(&self, layout: &Layout) -> PathBuf {
-        self.in_place().cloned().unwrap_or_else(|| layout.work())
+        self.in_place()
+            .map_or_else(|| layout.work(), Path::to_owned)
     }
 
     /// Returns whether no later run may reuse the result, whatever the step has read.
@@ -262,14 +267,10 @@ impl Workdir {
 
     /// Notes that no run refers to the stored files.
     pub(super) fn forget_stored(&self) {
-        self.stored
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear();
+        lock(&self.stored).clear();
     }
 
     pub(super) fn mark_stored(&self, path: &Path) {
-        let mut stored = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
-        stored.push(path.to_owned());
+        lock(&self.stored).push(path.to_owned());
     }
 }

@@ -1,35 +1,37 @@
-//! What a step requests for its working directory. `sdk/python/src/meson/_graph/workdir.py` writes it.
+//! Checks the paths that a step requests for its working directory.
 
 use std::collections::BTreeMap;
-use std::path::{Component, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
-use serde::Deserialize;
+use meson_core::definition::{InPlace, Workdir};
 
-use super::in_place::InPlace;
 use super::placing::is_inside;
 
-/// All paths are relative to the working directory.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+/// The fields of a [`Workdir`], whose paths stay within the directory.
+#[derive(Debug)]
 pub(super) struct Settings {
-    /// New and changed files below these paths become the output `files`.
     pub(super) keep: Vec<PathBuf>,
-    /// Whether the step fails if it keeps no file.
     pub(super) needs_files: bool,
-    /// The place of the folder of the checkpoint.
     pub(super) checkpoint: Option<PathBuf>,
-    /// Each path gets the input with this name.
     pub(super) data: BTreeMap<PathBuf, String>,
-    /// The process runs there instead.
     pub(super) in_place: Option<InPlace>,
 }
 
 impl Settings {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let mut settings: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        for path in &mut settings.keep {
-            *path = (path.components().filter(|it| *it != Component::CurDir)).collect();
-        }
+    pub(super) fn of(workdir: Workdir) -> Result<Self, String> {
+        let plain = |path: &String| {
+            Path::new(path)
+                .components()
+                .filter(|it| *it != Component::CurDir)
+                .collect()
+        };
+        let settings = Self {
+            keep: workdir.keep.iter().map(plain).collect(),
+            needs_files: workdir.needs_files,
+            checkpoint: workdir.checkpoint.map(PathBuf::from),
+            data: BTreeMap::from_iter(workdir.data.into_iter().map(|(path, it)| (path.into(), it))),
+            in_place: workdir.in_place,
+        };
         let is_outside = |it: &&PathBuf| it.iter().next().is_some() && !is_inside(it);
         if let Some(path) = settings.keep.iter().find(is_outside) {
             return Err(format!(
@@ -56,10 +58,11 @@ mod tests {
 
     #[test]
     fn links_stay_in_the_directory_and_apart() {
+        let parse = |text: &str| Settings::of(serde_json::from_str(text).unwrap());
         for path in ["", ".", "/out", "../out", "data", "data/out"] {
             let text = format!(r#"{{"checkpoint": "{path}", "data": {{"data": "input"}}}}"#);
-            assert!(Settings::parse(&text).is_err(), "{path}");
+            assert!(parse(&text).is_err(), "{path}");
         }
-        assert!(Settings::parse(r#"{"checkpoint": "runs/out"}"#).is_ok());
+        assert!(parse(r#"{"checkpoint": "runs/out"}"#).is_ok());
     }
 }

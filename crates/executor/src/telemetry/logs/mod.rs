@@ -5,14 +5,15 @@
 //! bytes are deleted, readers of the log see the size of the gap.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use self::capture::{Log, Order, Stream};
-use self::upload::Upload;
+use self::upload::{Source, Upload};
 use crate::client::coordinators::Coordinators;
 use crate::settings::Settings;
 
@@ -49,8 +50,12 @@ impl Logs {
         is_one: bool,
     ) -> Self {
         let mut uploads = Vec::new();
+        let new = |stream: Stream| Log::new(folder.join(stream.name()), settings.log_file_bytes);
+        let order = (!is_one).then(|| new(Stream::Order));
+        let turns = (order.clone().filter(|_| coordinators.count() > 0))
+            .map(|it| Arc::new(Mutex::new(Source::new(it, Stream::Order))));
         let mut create = |stream: Stream| {
-            let log = Log::new(folder.join(stream.name()), settings.log_file_bytes);
+            let log = new(stream);
             // `kubectl logs` shows the output of the container.
             if settings.in_pod {
                 log.print(stream);
@@ -58,16 +63,15 @@ impl Logs {
             if coordinators.count() > 0 {
                 let (is_working, receiver) = watch::channel(true);
                 uploads.push(receiver);
-                log.keep_from(0);
+                let source = Source::new(log.clone(), stream);
                 let task = coordinators.task().to_owned();
                 let upload = Upload {
-                    log: log.clone(),
-                    stream,
+                    order: turns.clone().filter(|_| stream != Stream::Metrics),
                     coordinators: coordinators.clone(),
                     is_working,
                 };
                 tracker.spawn(async move {
-                    if let Err(error) = upload.run().await {
+                    if let Err(error) = upload.run(source).await {
                         let stream = stream.name();
                         tracing::warn!(task, stream, error, "a log is incomplete");
                     }
@@ -77,9 +81,9 @@ impl Logs {
         };
         let stdout = create(Stream::Stdout);
         let metrics = create(Stream::Metrics);
-        let (stderr, order) = match is_one {
-            true => (stdout.clone(), None),
-            false => (create(Stream::Stderr), Some(create(Stream::Order))),
+        let stderr = match is_one {
+            true => stdout.clone(),
+            false => create(Stream::Stderr),
         };
         if let Some(order) = &order {
             Order::record(order.clone(), &stdout, &stderr);
@@ -102,12 +106,8 @@ impl Logs {
             Some(_) => &[&self.stdout, &self.stderr],
             None => &[&self.stdout],
         };
-        for log in streams
-            .iter()
-            .copied()
-            .chain(&self.order)
-            .chain([&self.metrics])
-        {
+        let hidden = self.order.iter().chain([&self.metrics]);
+        for log in streams.iter().copied().chain(hidden) {
             log.close();
         }
         let all = futures::future::join_all(self.uploads.iter_mut().map(|upload| async move {

@@ -1,14 +1,14 @@
 //! Uploads a captured stream to the coordinators while the step runs.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
 use super::RETRY_FOR;
-use super::capture::{Log, LogLength, Stream};
+use super::capture::{Chunk, Log, LogLength, Stream};
 use crate::client::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
 use crate::client::retry::Retry;
 
@@ -22,10 +22,41 @@ const MERGED_PARTS: u32 = 32;
 /// The largest body that coordinators accept.
 const MAX_MERGED_BYTES: usize = 1 << 20;
 
+/// A stream, and how much of it is uploaded.
+pub struct Source {
+    log: Log,
+    stream: Stream,
+    sent: u64,
+    /// The number of bytes that were deleted before their upload.
+    lost: u64,
+    merges: Merges,
+}
+
+impl Source {
+    pub fn new(log: Log, stream: Stream) -> Self {
+        log.keep_from(0);
+        Self {
+            log,
+            stream,
+            sent: 0,
+            lost: 0,
+            merges: Merges::default(),
+        }
+    }
+
+    /// Returns the next part. `None`: all bytes are uploaded.
+    fn next(&self) -> Result<Option<Chunk>, String> {
+        let chunk = (self.log.read(self.sent, CHUNK_BYTES))
+            .map_err(|error| format!("cannot read the captured log: {error}"))?;
+        Ok(Some(chunk).filter(|it| !it.bytes.is_empty()))
+    }
+}
+
 /// The upload of one stream.
 pub struct Upload {
-    pub log: Log,
-    pub stream: Stream,
+    /// The turns of stdout and stderr. They are sent before the bytes that they order, so that a reader of a live log
+    /// knows when it has to wait for the other stream.
+    pub order: Option<Arc<Mutex<Source>>>,
     pub coordinators: Coordinators,
     /// Changes after each request: whether it has succeeded.
     pub is_working: watch::Sender<bool>,
@@ -36,43 +67,61 @@ impl Upload {
     ///
     /// # Errors
     /// Returns why a part of the stream is missing.
-    pub async fn run(self) -> Result<(), String> {
-        let uploaded = self.follow().await;
-        self.log.keep_from(u64::MAX);
+    pub async fn run(self, mut source: Source) -> Result<(), String> {
+        let uploaded = self.follow(&mut source).await;
+        source.log.keep_from(u64::MAX);
         uploaded
     }
 
-    async fn follow(&self) -> Result<(), String> {
-        let mut length = self.log.watch();
-        let (mut sent, mut lost) = (0u64, 0u64);
-        let mut merges = Merges::default();
-        while has_more(&mut length, sent).await {
-            let chunk = (self.log.read(sent, CHUNK_BYTES))
-                .map_err(|error| format!("cannot read the captured log: {error}"))?;
-            if chunk.bytes.is_empty() {
-                break;
-            }
-            lost += chunk.offset - sent;
-            sent = chunk.offset + chunk.bytes.len() as u64;
+    async fn follow(&self, source: &mut Source) -> Result<(), String> {
+        let mut length = source.log.watch();
+        while has_more(&mut length, source.sent).await
+            && let Some(chunk) = source.next()?
+        {
             // Most streams stay empty, and need no room for a request.
-            Box::pin(self.send(chunk.offset, chunk.bytes, "")).await?;
-            self.log.keep_from(sent);
-            // A coordinator merges the log of an ended attempt. Both must not do so at the same time.
-            if let Some(range) = merges.add(sent).filter(|_| !length.borrow().closed)
-                && let Ok(all) = self.log.read(range.start, bytes_in(&range))
-                && all.offset == range.start
-            {
-                Box::pin(self.send(all.offset, all.bytes, "&merge=true")).await?;
-            }
+            Box::pin(self.send_order()).await?;
+            Box::pin(self.send_part(source, chunk)).await?;
         }
-        match lost {
+        match source.lost {
             0 => Ok(()),
             lost => Err(format!("{lost} bytes were deleted before their upload")),
         }
     }
 
-    async fn send(&self, offset: u64, bytes: Bytes, options: &str) -> Result<(), String> {
-        let (task, stream) = (self.coordinators.task(), self.stream.name());
+    /// Sends the turns that exist now.
+    async fn send_order(&self) -> Result<(), String> {
+        let Some(order) = &self.order else {
+            return Ok(());
+        };
+        let mut order = order.lock().await;
+        let end = order.log.watch().borrow().bytes;
+        while order.sent < end
+            && let Some(chunk) = order.next()?
+        {
+            self.send_part(&mut order, chunk).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_part(&self, source: &mut Source, chunk: Chunk) -> Result<(), String> {
+        let (start, end) = (chunk.offset, chunk.offset + chunk.bytes.len() as u64);
+        self.send(source, chunk, "").await?;
+        source.lost += start - std::mem::replace(&mut source.sent, end);
+        source.log.keep_from(end);
+        // A coordinator merges the log of an ended attempt. Both must not do so at the same time.
+        if let Some(range) = source.merges.add(end)
+            && !source.log.watch().borrow().closed
+            && let Ok(all) = source.log.read(range.start, bytes_in(&range))
+            && all.offset == range.start
+        {
+            self.send(source, all, "&merge=true").await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, source: &Source, chunk: Chunk, options: &str) -> Result<(), String> {
+        let Chunk { offset, bytes } = chunk;
+        let (task, stream) = (self.coordinators.task(), source.stream.name());
         let path = format!("/v1/tasks/{task}/logs/{stream}?offset={offset}{options}");
         let mut retry = Retry::new(LONGEST_PAUSE);
         loop {
@@ -87,7 +136,7 @@ impl Upload {
             let error = match response {
                 Ok(response) if response.status().is_success() => return Ok(()),
                 // The step does not depend on these streams.
-                Ok(_) if matches!(self.stream, Stream::Order | Stream::Metrics) => return Ok(()),
+                Ok(_) if matches!(source.stream, Stream::Order | Stream::Metrics) => return Ok(()),
                 Ok(response) => {
                     let status = response.status();
                     let body = short_body(response).await;
@@ -95,7 +144,7 @@ impl Upload {
                 }
                 Err(error) => error,
             };
-            let length = *self.log.watch().borrow();
+            let length = *source.log.watch().borrow();
             if length.closed {
                 retry.limit(RETRY_FOR);
             }

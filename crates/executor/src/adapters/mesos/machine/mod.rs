@@ -124,30 +124,38 @@ impl Machine {
 
     /// Changes the state, and returns the actions to execute. Calls `stamp` for each status update.
     pub fn decide(&mut self, input: Input, stamp: &mut dyn FnMut() -> Stamp) -> Vec<Action> {
-        match input {
-            Input::Launch(info) => self.launch(*info, stamp),
-            Input::Lasts(task) => self.lasts(&task, stamp),
-            Input::Kill(kill) => self.kill(kill, stamp),
+        let mut actions = Vec::new();
+        // An input causes at most one status update, which comes before the other actions.
+        let status = match input {
+            Input::Launch(info) => self.launch(*info, &mut actions),
+            Input::Lasts(task) => self.lasts(&task),
+            Input::Kill(kill) => self.kill(kill, &mut actions),
             Input::Acknowledged { task, uuid } => {
                 self.acknowledged(&task, &uuid);
-                Vec::new()
+                None
             }
             Input::KillingState(known) => {
                 self.killing_state = known;
-                Vec::new()
+                None
             }
-            Input::Started { task, started } => self.started(&task, started, stamp),
-            Input::Ended { task, outcome } => self.ended(&task, outcome, stamp),
-            Input::Shutdown { grace } => self.shutdown(grace),
+            Input::Started { task, started } => self.started(&task, started),
+            Input::Ended { task, outcome } => self.ended(&task, outcome),
+            Input::Shutdown { grace } => return self.shutdown(grace),
+        };
+        if let Some(status) = status.map(|it| stamp().on(it)) {
+            let update = Update { status };
+            self.updates.push(update.clone());
+            actions.insert(0, Action::Send(Box::new(update)));
         }
+        actions
     }
 
-    fn launch(&mut self, info: TaskInfo, stamp: &mut dyn FnMut() -> Stamp) -> Vec<Action> {
+    fn launch(&mut self, info: TaskInfo, actions: &mut Vec<Action>) -> Option<TaskStatus> {
         let id = info.task_id.clone();
         if self.tasks.contains_key(&id) {
             // The attempt must run at most once.
             tracing::warn!(task = %id, "ignored the second launch of a task");
-            return Vec::new();
+            return None;
         }
         let decoded = match self.shutting_down {
             true => Err(TaskFailure::infrastructure(
@@ -171,14 +179,15 @@ impl Machine {
             },
         );
         match decoded {
-            Ok(payload) => vec![Action::Run { task: id, payload }],
-            Err(failure) => {
-                vec![self.update(wire::terminal(&id, &mut Outcome::failed(failure)), stamp)]
+            Ok(payload) => {
+                actions.push(Action::Run { task: id, payload });
+                None
             }
+            Err(failure) => Some(wire::terminal(&id, &mut Outcome::failed(failure))),
         }
     }
 
-    fn kill(&mut self, kill: Kill, stamp: &mut dyn FnMut() -> Stamp) -> Vec<Action> {
+    fn kill(&mut self, kill: Kill, actions: &mut Vec<Action>) -> Option<TaskStatus> {
         let Some(task) = self
             .tasks
             .get_mut(&kill.task_id)
@@ -186,7 +195,7 @@ impl Machine {
         else {
             // If the task has ended, its terminal update is being sent. The agent answers for unknown tasks.
             tracing::info!(task = %kill.task_id, "ignored a kill request: the task is not running");
-            return Vec::new();
+            return None;
         };
         let grace = kill
             .kill_policy
@@ -194,19 +203,12 @@ impl Machine {
             .and_then(|policy| policy.grace_period)
             .map(|grace| grace.to_duration());
         let first = std::mem::replace(&mut task.phase, Phase::Killing) != Phase::Killing;
-        let mut actions = Vec::new();
-        if first && self.killing_state {
-            actions.push(self.update(
-                TaskStatus::new(kill.task_id.clone(), TaskState::Killing),
-                stamp,
-            ));
-        }
         actions.push(Action::Stop {
-            task: kill.task_id,
+            task: kill.task_id.clone(),
             grace: grace.unwrap_or(DEFAULT_GRACE),
             is_limit: grace.is_some(),
         });
-        actions
+        (first && self.killing_state).then(|| TaskStatus::new(kill.task_id, TaskState::Killing))
     }
 
     fn acknowledged(&mut self, id: &TaskId, uuid: &Data) {
@@ -224,54 +226,34 @@ impl Machine {
         }
     }
 
-    fn lasts(&mut self, id: &TaskId, stamp: &mut dyn FnMut() -> Stamp) -> Vec<Action> {
-        let Some(task) = self.tasks.get_mut(id) else {
-            return Vec::new();
-        };
+    fn lasts(&mut self, id: &TaskId) -> Option<TaskStatus> {
+        let task = self.tasks.get_mut(id)?;
         task.lasts = true;
         match task.phase {
-            Phase::Starting => {
-                let status = TaskStatus::new(id.clone(), TaskState::Starting);
-                vec![self.update(status, stamp)]
-            }
-            Phase::Running => {
-                let started = task.started.clone();
-                vec![self.update(wire::running(id, &started), stamp)]
-            }
-            Phase::Killing | Phase::Ended => Vec::new(),
+            Phase::Starting => Some(TaskStatus::new(id.clone(), TaskState::Starting)),
+            Phase::Running => Some(wire::running(id, &task.started)),
+            Phase::Killing | Phase::Ended => None,
         }
     }
 
-    fn started(
-        &mut self,
-        id: &TaskId,
-        started: Started,
-        stamp: &mut dyn FnMut() -> Stamp,
-    ) -> Vec<Action> {
+    fn started(&mut self, id: &TaskId, started: Started) -> Option<TaskStatus> {
         let task = self.tasks.get_mut(id);
         // TASK_RUNNING must not follow TASK_KILLING.
-        let Some(task) = task.filter(|task| task.phase == Phase::Starting) else {
-            return Vec::new();
-        };
+        let task = task.filter(|task| task.phase == Phase::Starting)?;
         task.phase = Phase::Running;
         if task.lasts {
-            return vec![self.update(wire::running(id, &started), stamp)];
+            return Some(wire::running(id, &started));
         }
         task.started = started;
-        Vec::new()
+        None
     }
 
-    fn ended(
-        &mut self,
-        id: &TaskId,
-        mut outcome: Outcome,
-        stamp: &mut dyn FnMut() -> Stamp,
-    ) -> Vec<Action> {
+    fn ended(&mut self, id: &TaskId, mut outcome: Outcome) -> Option<TaskStatus> {
         match self.tasks.get_mut(id) {
             Some(task) if task.phase != Phase::Ended => task.phase = Phase::Ended,
-            _ => return Vec::new(),
+            _ => return None,
         }
-        vec![self.update(wire::terminal(id, &mut outcome), stamp)]
+        Some(wire::terminal(id, &mut outcome))
     }
 
     fn shutdown(&mut self, grace: Duration) -> Vec<Action> {
@@ -288,14 +270,6 @@ impl Machine {
             }
         }
         actions
-    }
-
-    fn update(&mut self, status: TaskStatus, stamp: &mut dyn FnMut() -> Stamp) -> Action {
-        let update = Update {
-            status: stamp().on(status),
-        };
-        self.updates.push(update.clone());
-        Action::Send(Box::new(update))
     }
 }
 
