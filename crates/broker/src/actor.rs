@@ -30,7 +30,7 @@ use crate::state::{Broker, Input, Output, TaskSignal};
 const LAST_LAUNCHES: Duration = Duration::from_millis(200);
 
 /// A step actor, or the actor that forwards its signals.
-pub(crate) struct Observer {
+struct Observer {
     /// See [`Enqueue::term`].
     term: u64,
     signals: Recipient<Signal>,
@@ -211,13 +211,14 @@ impl BrokerActor {
     }
 
     /// Registers an observer. Returns false if there is one of a later term.
-    fn observe(&mut self, task: &TaskId, observer: Observer) -> bool {
+    fn observe(&mut self, task: &TaskId, term: u64, signals: Recipient<Signal>) -> bool {
         let attempt = task.first();
         let known = self.observers.get(&attempt);
-        if observer.term > 0 && known.is_some_and(|known| known.term > observer.term) {
+        if term > 0 && known.is_some_and(|known| known.term > term) {
+            tracing::debug!(pool = %self.context.pool, %task, "ignored a message of an earlier term");
             return false;
         }
-        self.observers.insert(attempt, observer);
+        self.observers.insert(attempt, Observer { term, signals });
         // Step actors that have ended leave their entries behind. They are removed now and then.
         if self.observers.len() > 1024 && self.observers.len().is_power_of_two() {
             self.observers
@@ -324,92 +325,66 @@ impl Handler<SessionMessage> for BrokerActor {
     }
 }
 
-/// A message of a step actor that the state machine handles.
-pub(crate) trait StepMessage: Message<Result = ()> + Send + 'static {
-    /// Returns the input for the state machine, and the observer that the message registers.
-    fn into_input(self) -> (Input, Option<(TaskId, Observer)>);
-}
-
-impl<M: StepMessage> Handler<M> for BrokerActor {
+impl Handler<Enqueue> for BrokerActor {
     type Result = ();
 
-    fn handle(&mut self, message: M, ctx: &mut Context<Self>) {
-        let (input, observer) = message.into_input();
-        if let Some((task, observer)) = observer
-            && !self.observe(&task, observer)
-        {
-            tracing::debug!(pool = %self.context.pool, %task, "ignored a message of an earlier term");
+    fn handle(&mut self, request: Enqueue, ctx: &mut Context<Self>) {
+        if !self.observe(&request.task, request.term, request.observer) {
             return;
         }
+        let input = match request.backlog {
+            Some(backlog) if request.is_recount => Input::Recount {
+                task: request.task,
+                backlog,
+            },
+            Some(backlog) => Input::EnqueueWithBacklog {
+                task: request.task,
+                shape: request.shape,
+                owner: request.owner,
+                deadline: request.deadline,
+                backlog,
+            },
+            None => Input::Enqueue {
+                task: request.task,
+                shape: request.shape,
+                owner: request.owner,
+                deadline: request.deadline,
+            },
+        };
         self.handle_input(input, ctx);
     }
 }
 
-impl StepMessage for Enqueue {
-    fn into_input(self) -> (Input, Option<(TaskId, Observer)>) {
-        let observer = Observer {
-            term: self.term,
-            signals: self.observer,
-        };
-        let observer = (self.task.clone(), observer);
-        let input = match self.backlog {
-            Some(backlog) if self.is_recount => Input::Recount {
-                task: self.task,
-                backlog,
-            },
-            Some(backlog) => Input::EnqueueWithBacklog {
-                task: self.task,
-                shape: self.shape,
-                owner: self.owner,
-                deadline: self.deadline,
-                backlog,
-            },
-            None => Input::Enqueue {
-                task: self.task,
-                shape: self.shape,
-                owner: self.owner,
-                deadline: self.deadline,
-            },
-        };
-        (input, Some(observer))
-    }
-}
+impl Handler<Confirm> for BrokerActor {
+    type Result = ();
 
-impl StepMessage for Confirm {
-    fn into_input(self) -> (Input, Option<(TaskId, Observer)>) {
+    fn handle(&mut self, confirm: Confirm, ctx: &mut Context<Self>) {
         let input = Input::Confirm {
-            task: self.task,
-            agents: self.agents,
-            payload: self.payload,
+            task: confirm.task,
+            agents: confirm.agents,
+            payload: confirm.payload,
         };
-        (input, None)
+        self.handle_input(input, ctx);
     }
 }
 
-impl StepMessage for Adopt {
-    fn into_input(self) -> (Input, Option<(TaskId, Observer)>) {
-        let observer = Observer {
-            term: self.term,
-            signals: self.observer,
-        };
-        let observer = (self.task.clone(), observer);
-        let input = Input::Adopt {
-            task: self.task,
-            agent: self.agent,
-            claim: self.claim,
-        };
-        (input, Some(observer))
+impl Handler<Adopt> for BrokerActor {
+    type Result = ();
+
+    fn handle(&mut self, adopt: Adopt, ctx: &mut Context<Self>) {
+        let (task, agent, claim) = (adopt.task, adopt.agent, adopt.claim);
+        if self.observe(&task, adopt.term, adopt.observer) {
+            self.handle_input(Input::Adopt { task, agent, claim }, ctx);
+        }
     }
 }
 
-impl StepMessage for Acknowledge {
-    fn into_input(self) -> (Input, Option<(TaskId, Observer)>) {
-        let input = Input::Acknowledge {
-            task: self.task,
-            agent: self.agent,
-            uuid: self.uuid,
-        };
-        (input, None)
+impl Handler<Acknowledge> for BrokerActor {
+    type Result = ();
+
+    fn handle(&mut self, message: Acknowledge, ctx: &mut Context<Self>) {
+        let Acknowledge { task, agent, uuid } = message;
+        self.handle_input(Input::Acknowledge { task, agent, uuid }, ctx);
     }
 }
 
@@ -421,7 +396,7 @@ impl Handler<Kill> for BrokerActor {
         let (task, agent, signals) = (kill.task, kill.agent, kill.observer);
         let known = self.observers.get(&task.first());
         if !known.is_some_and(|it| it.signals.connected()) {
-            self.observe(&task, Observer { term: 0, signals });
+            self.observe(&task, 0, signals);
         }
         self.handle_input(Input::Kill { task, agent }, ctx);
     }

@@ -19,38 +19,6 @@ use crate::metrics::BrokerMetrics;
 /// of step actors may exceed it, because the number of attempts bounds them.
 pub const MAILBOX: usize = 65_536;
 
-/// An actor that takes all messages for a broker: the broker itself, or an actor that forwards the messages to
-/// another coordinator.
-pub trait BrokerHandler:
-    Actor<Context = Context<Self>>
-    + Handler<Enqueue>
-    + Handler<Confirm>
-    + Handler<Adopt>
-    + Handler<Kill>
-    + Handler<Acknowledge>
-    + Handler<Unheard>
-    + Handler<Explain>
-    + Handler<Look>
-    + Handler<Reset>
-    + Handler<Work>
-{
-}
-
-impl<A> BrokerHandler for A where
-    A: Actor<Context = Context<Self>>
-        + Handler<Enqueue>
-        + Handler<Confirm>
-        + Handler<Adopt>
-        + Handler<Kill>
-        + Handler<Acknowledge>
-        + Handler<Unheard>
-        + Handler<Explain>
-        + Handler<Look>
-        + Handler<Reset>
-        + Handler<Work>
-{
-}
-
 /// Addresses for a broker's messages. They lead to one incarnation of the broker, or to an actor that
 /// forwards the messages to another coordinator.
 #[derive(Clone)]
@@ -67,9 +35,22 @@ pub struct BrokerLink {
     pub work: Recipient<Work>,
 }
 
-impl BrokerLink {
-    /// Returns a link to this actor.
-    pub fn to<A: BrokerHandler>(addr: &Addr<A>) -> Self {
+impl<A> From<Addr<A>> for BrokerLink
+where
+    A: Actor<Context = Context<A>>
+        + Handler<Enqueue>
+        + Handler<Confirm>
+        + Handler<Adopt>
+        + Handler<Kill>
+        + Handler<Acknowledge>
+        + Handler<Unheard>
+        + Handler<Explain>
+        + Handler<Look>
+        + Handler<Reset>
+        + Handler<Work>,
+{
+    /// Returns a link to an actor that takes all messages for a broker.
+    fn from(addr: Addr<A>) -> Self {
         Self {
             enqueue: addr.clone().recipient(),
             confirm: addr.clone().recipient(),
@@ -80,7 +61,7 @@ impl BrokerLink {
             explain: addr.clone().recipient(),
             look: addr.clone().recipient(),
             reset: addr.clone().recipient(),
-            work: addr.clone().recipient(),
+            work: addr.recipient(),
         }
     }
 }
@@ -161,7 +142,10 @@ pub struct BrokerContext {
 impl BrokerContext {
     /// Publishes the child's current incarnation until the child ends. Must be called on the child's
     /// thread.
-    pub fn publish<A: BrokerHandler>(&self, child: &ChildRef<A>) {
+    pub fn publish<A: Actor<Context = Context<A>>>(&self, child: &ChildRef<A>)
+    where
+        BrokerLink: From<Addr<A>>,
+    {
         let mut phases = child.watch();
         let host = Arc::clone(&self.host);
         // It ends with the child, and has no state that a panic could lose.
@@ -172,7 +156,7 @@ impl BrokerContext {
                         if *incarnation > 1 {
                             host.restarted();
                         }
-                        (Some(BrokerLink::to(addr)), false)
+                        (Some(BrokerLink::from(addr.clone())), false)
                     }
                     Phase::Starting { .. } | Phase::Down => (None, false),
                     Phase::Gone(_) => (None, true),

@@ -42,9 +42,7 @@ pub mod state;
 mod stats;
 
 pub use self::actor::BrokerActor;
-pub use self::host::{
-    BrokerContext, BrokerFactory, BrokerHandler, BrokerHost, BrokerLink, MAILBOX,
-};
+pub use self::host::{BrokerContext, BrokerFactory, BrokerHost, BrokerLink, MAILBOX};
 pub use self::mesos::{ExecutorTemplate, MesosPool, StepUsers};
 pub use self::metrics::BrokerMetrics;
 pub use self::settings::{BreakerPolicy, OwnerTerms, Pacing, Settings};

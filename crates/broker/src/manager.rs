@@ -57,6 +57,7 @@ use meson_core::matching::{Agent, Outage, Shape};
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::run::Seat;
 use meson_core::run::{Failure, FailureCause, FailureClass};
+use meson_protocol::task::TaskResult;
 use tokio::sync::mpsc;
 
 /// A system that has agents and runs tasks on them.
@@ -315,7 +316,7 @@ pub enum TaskReport {
     },
     /// The task was asked to end and still runs.
     Killing,
-    /// The task succeeded. An encoded [`TaskResult`](meson_protocol::task::TaskResult).
+    /// The task succeeded. An encoded [`TaskResult`].
     Finished { result: Bytes },
     /// The task failed.
     Failed(TaskFailure),
@@ -343,7 +344,7 @@ pub struct TaskFailure {
     pub class: FailureClass,
     pub cause: FailureCause,
     pub message: String,
-    /// An encoded [`TaskResult`](meson_protocol::task::TaskResult) of the executor. Its cause is more exact than
+    /// An encoded [`TaskResult`] of the executor. Its cause is more exact than
     /// `class`. Empty if the executor sent none.
     pub result: Bytes,
 }
@@ -372,6 +373,23 @@ impl TaskFailure {
             ..Self::new(failure.class, failure.message, Bytes::new())
         }
     }
+
+    /// Returns the failure of a step that the resource manager cannot run. It is not repeated.
+    pub fn invalid(message: String) -> Self {
+        let result = TaskResult {
+            failure: Some(Failure::new(FailureClass::Step, message.clone()).retryable(false)),
+            ..TaskResult::default()
+        };
+        let result = result.encode().unwrap_or_default();
+        Self::new(FailureClass::Step, message, result.into())
+    }
+}
+
+/// Returns an encoded result without the executor's cause of the failure. The resource usage stays.
+pub fn without_failure(result: &[u8]) -> Option<Bytes> {
+    let mut result = TaskResult::decode(result).ok()?;
+    result.failure = None;
+    result.encode().ok().map(Bytes::from)
 }
 
 impl TaskReport {

@@ -17,6 +17,7 @@
 //!
 //! The broker stores nothing. If it ends, senders get an error, and step actors send `Enqueue` or `Adopt` to the
 //! next broker. All messages may be repeated; the task id identifies the attempt.
+//! The field names of serializable messages are part of the protocol between coordinators.
 //!
 //! An attempt of several tasks, a gang, is enqueued, placed, confirmed and withdrawn as one, under the id of its
 //! first task. After the launch each task has its own id ([`TaskId::member`]) and its own updates. All of them go
@@ -58,7 +59,7 @@ pub struct Enqueue {
 
 /// Launches an attempt after the commit of its placement. If the broker holds another placement by now, it ignores the
 /// message: the step actor has received that placement too, and confirms it later.
-#[derive(Debug, Clone, Message)]
+#[derive(Debug, Clone, PartialEq, Message, Serialize, Deserialize)]
 #[rtype(result = "()")]
 pub struct Confirm {
     pub task: TaskId,
@@ -98,7 +99,7 @@ pub struct Kill {
 }
 
 /// Reports that the content of an update is committed, so that the resource manager may forget it.
-#[derive(Debug, Clone, Message)]
+#[derive(Debug, Clone, PartialEq, Message, Serialize, Deserialize)]
 #[rtype(result = "()")]
 pub struct Acknowledge {
     pub task: TaskId,

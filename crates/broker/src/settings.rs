@@ -148,6 +148,16 @@ impl Settings {
         .to_owned()
     }
 
+    /// Returns the processors and the memory of the machine that no owner holds. `None`: the agents are not on one machine.
+    pub(crate) fn machine_left(&self, held: &BTreeMap<String, Resources>) -> Option<Resources> {
+        let all = Resources {
+            cpus: self.machine_cpus?,
+            mem: self.machine_mem,
+            ..Resources::UNLIMITED
+        };
+        Some(held.values().fold(all, |left, it| left.minus(it)))
+    }
+
     /// Returns all roles, in order.
     pub fn roles(&self) -> BTreeSet<&str> {
         let own = self.owner_roles.values().map(String::as_str);

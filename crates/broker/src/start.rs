@@ -14,8 +14,11 @@ use crate::settings::Settings;
 #[async_trait::async_trait]
 pub trait Pool: Send + Sync + 'static {
     /// Tries the resource manager without starting anything. Returns problems, each with its remedy.
-    async fn problems(&self) -> Vec<String> {
-        Vec::new()
+    ///
+    /// # Errors
+    /// It does not answer. The text has a remedy too.
+    async fn problems(&self) -> Result<Vec<String>, String> {
+        Ok(Vec::new())
     }
 
     /// The name that steps use. `default` is for steps that name no pool.

@@ -1,7 +1,9 @@
 //! Gives a Pod the cache of its node, and the volume for models.
 
-use k8s_openapi::api::core::v1::{EnvVar, HostPathVolumeSource, PodSpec, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::{HostPathVolumeSource, PodSpec, Volume};
 use meson_core::owner::Owner;
+
+use crate::template::{variable, volume_mount};
 
 const FOLDER_VARIABLE: &str = "MESON_EXECUTOR_CACHE";
 const FOLDER: &str = "/meson-cache";
@@ -23,20 +25,10 @@ pub(crate) fn mount_models(owner: &Owner, spec: &mut PodSpec) {
     let folder = format!("/{MODELS}");
     let env = step.env.get_or_insert_default();
     if env.iter().all(|it| it.name != MODELS_VARIABLE) {
-        env.push(EnvVar {
-            name: MODELS_VARIABLE.to_owned(),
-            value: Some(folder.clone()),
-            ..EnvVar::default()
-        });
+        env.push(variable(MODELS_VARIABLE, &folder));
     }
-    step.volume_mounts
-        .get_or_insert_default()
-        .push(VolumeMount {
-            name: MODELS.to_owned(),
-            mount_path: folder,
-            sub_path: Some(subfolder(owner)),
-            ..VolumeMount::default()
-        });
+    let mount = volume_mount(MODELS, &folder, Some(subfolder(owner)));
+    step.volume_mounts.get_or_insert_default().push(mount);
 }
 
 /// Mounts a subfolder for the owner: all Pods have the same user, and must not read or change the files of other owners.
@@ -45,31 +37,14 @@ pub(crate) fn mount(variables: &[(&'static str, String)], owner: &Owner, spec: &
     let Some(((_, path), step)) = on_node.zip(spec.containers.first_mut()) else {
         return;
     };
-    step.env
-        .get_or_insert_default()
-        .extend(variables.iter().map(|(name, value)| {
-            EnvVar {
-                name: (*name).to_owned(),
-                value: Some(
-                    if *name == FOLDER_VARIABLE {
-                        FOLDER
-                    } else {
-                        value
-                    }
-                    .to_owned(),
-                ),
-                ..EnvVar::default()
-            }
-        }));
-    step.volume_mounts
-        .get_or_insert_default()
-        .push(VolumeMount {
-            name: VOLUME.to_owned(),
-            mount_path: FOLDER.to_owned(),
-            // The kubelet creates it with the permissions of the folder above.
-            sub_path: Some(subfolder(owner)),
-            ..VolumeMount::default()
-        });
+    let variables = variables.iter().map(|(name, value)| match *name {
+        FOLDER_VARIABLE => variable(name, FOLDER),
+        _ => variable(name, value),
+    });
+    step.env.get_or_insert_default().extend(variables);
+    // The kubelet creates the subfolder with the permissions of the folder above.
+    let mount = volume_mount(VOLUME, FOLDER, Some(subfolder(owner)));
+    step.volume_mounts.get_or_insert_default().push(mount);
     spec.volumes.get_or_insert_default().push(Volume {
         name: VOLUME.to_owned(),
         // Without the folder, Pods start all the same, and download their inputs.

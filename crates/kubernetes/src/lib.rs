@@ -49,7 +49,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meson_actors::BoxError;
-use meson_broker::manager::ResourceManager;
+use meson_broker::manager::{ResourceManager, SessionError};
 use meson_broker::{BrokerContext, Pool, Settings};
 
 pub use self::spark::SparkSettings;
@@ -115,9 +115,11 @@ pub struct KubernetesPool {
 
 #[async_trait]
 impl Pool for KubernetesPool {
-    async fn problems(&self) -> Vec<String> {
-        let problems = check::problems(Arc::new(self.clone())).await;
-        problems.unwrap_or_else(|error| vec![error.to_string()])
+    async fn problems(&self) -> Result<Vec<String>, String> {
+        match check::problems(Arc::new(self.clone())).await {
+            Err(error @ SessionError::Unavailable(_)) => Err(error.to_string()),
+            found => Ok(found.unwrap_or_else(|error| vec![error.to_string()])),
+        }
     }
 
     fn name(&self) -> &str {

@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::{
     Capabilities, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource, KeyToPath,
     LocalObjectReference, ObjectFieldSelector, Pod, PodAffinityTerm, PodSecurityContext, PodSpec,
     ResourceRequirements, SeccompProfile, Secret, SecretVolumeSource, SecurityContext, Volume,
-    VolumeMount, WeightedPodAffinityTerm,
+    WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
@@ -30,7 +30,7 @@ use meson_protocol::task::TaskPayload;
 use sha2::{Digest, Sha256};
 
 use crate::nodes::{NodeClass, ZONE};
-use crate::template::{self, EXECUTOR, SECRET_FOLDER, STEP, WORK};
+use crate::template::{self, EXECUTOR, SECRET_FOLDER, STEP, WORK, variable, volume_mount};
 use crate::{KubernetesPool, cache, exclusion, spark};
 
 /// Keeps an ended Pod until its result is stored.
@@ -252,11 +252,6 @@ impl Objects {
 
     fn spec(&self, resources: &Resources, image: String, class: &NodeClass) -> PodSpec {
         let pool = &self.pool;
-        let folder = |name: &str, path: &str| VolumeMount {
-            name: name.to_owned(),
-            mount_path: path.to_owned(),
-            ..VolumeMount::default()
-        };
         let executor = Container {
             name: EXECUTOR.to_owned(),
             image: Some(pool.executor_image.clone()),
@@ -273,7 +268,7 @@ impl Objects {
                 },
                 pool,
             )),
-            volume_mounts: Some(vec![folder("work", WORK)]),
+            volume_mounts: Some(vec![volume_mount("work", WORK, None)]),
             security_context: Some(no_privileges()),
             ..Container::default()
         };
@@ -288,24 +283,19 @@ impl Objects {
             }),
             ..EnvVar::default()
         };
-        let fixed = |name: &str, value: &str| EnvVar {
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-            ..EnvVar::default()
-        };
         let mut env = vec![
             from_field("MESON_POD_ADDRESS", "status.podIP"),
             // Other Pods find a Spark driver by its address: Pods have no host names.
-            fixed("SPARK_LOCAL_HOSTNAME", "$(MESON_POD_ADDRESS)"),
+            variable("SPARK_LOCAL_HOSTNAME", "$(MESON_POD_ADDRESS)"),
             // The image may not have a home folder for the user.
-            fixed("HOME", WORK),
+            variable("HOME", WORK),
             // The image may not know the user id. PyTorch then needs this name.
-            fixed("USER", "meson"),
+            variable("USER", "meson"),
         ];
         env.extend(
             pool.environment
                 .iter()
-                .map(|(name, value)| fixed(name, value)),
+                .map(|(name, value)| variable(name, value)),
         );
         let step = Container {
             name: STEP.to_owned(),
@@ -323,8 +313,8 @@ impl Objects {
             env: Some(env),
             resources: Some(requirements(resources, pool)),
             volume_mounts: Some(vec![
-                folder("work", WORK),
-                folder("shared-memory", "/dev/shm"),
+                volume_mount("work", WORK, None),
+                volume_mount("shared-memory", "/dev/shm", None),
             ]),
             security_context: Some(no_privileges()),
             ..Container::default()
@@ -411,13 +401,8 @@ fn mount_secret<'a>(spec: &mut PodSpec, secret: String, files: impl Iterator<Ite
         ..Volume::default()
     });
     if let Some(step) = spec.containers.first_mut() {
-        step.volume_mounts
-            .get_or_insert_default()
-            .push(VolumeMount {
-                name: "task".to_owned(),
-                mount_path: SECRET_FOLDER.to_owned(),
-                ..VolumeMount::default()
-            });
+        let mount = volume_mount("task", SECRET_FOLDER, None);
+        step.volume_mounts.get_or_insert_default().push(mount);
     }
 }
 

@@ -16,8 +16,6 @@ use meson_broker::manager::{
 };
 use meson_core::clock::SharedClock;
 use meson_core::ids::TaskId;
-use meson_core::run::{Failure, FailureClass};
-use meson_protocol::task::TaskResult;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::mpsc;
@@ -135,7 +133,7 @@ impl KubernetesManager {
         Ok(Session {
             id,
             exclusive: false,
-            events: driver.into_events(),
+            events: events(driver, |driver| Box::pin(driver.next())),
             commands,
         })
     }
@@ -213,10 +211,6 @@ enum Completed {
 }
 
 impl Driver {
-    fn into_events(self) -> BoxStream<'static, Result<Event, SessionEnd>> {
-        events(self, |driver| Box::pin(driver.next()))
-    }
-
     async fn next(&mut self) -> Result<Event, SessionEnd> {
         loop {
             if let Some(event) = self.ready.pop_front() {
@@ -443,15 +437,7 @@ impl Driver {
 
     /// Fails an attempt that Kubernetes cannot run.
     fn refuse(&mut self, task: &TaskId, message: String) {
-        let result = TaskResult {
-            failure: Some(Failure::new(FailureClass::Step, message.clone()).retryable(false)),
-            ..TaskResult::default()
-        };
-        let failure = TaskFailure::new(
-            FailureClass::Step,
-            message,
-            result.encode().unwrap_or_default().into(),
-        );
+        let failure = TaskFailure::invalid(message);
         let mut actions = Vec::new();
         self.attempts.refused(task, failure, &mut actions);
         self.carry_out(actions);

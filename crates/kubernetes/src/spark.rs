@@ -1,14 +1,14 @@
 //! Lets a `spark` step start its executors as Pods, and share a volume with them.
 
 use k8s_openapi::api::core::v1::{
-    Container, EnvVar, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume, VolumeMount,
+    Container, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume,
 };
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::spark::{MASTER_VARIABLE, SHARED_VARIABLE, is_spark, named_master};
 
 use crate::cache::subfolder;
-use crate::template::{SECRET_FOLDER, STEP};
+use crate::template::{SECRET_FOLDER, STEP, variable, volume_mount};
 
 /// The API server, as Pods see it.
 pub(crate) const MASTER: &str = "k8s://https://kubernetes.default.svc";
@@ -69,15 +69,8 @@ impl SparkSettings {
             // All Pods have the same user, so each gets only the part of its owner.
             let part = subfolder(&step.owner);
             *path = format!("{}/{part}", path.trim_end_matches('/'));
-            container
-                .volume_mounts
-                .get_or_insert_default()
-                .push(VolumeMount {
-                    name: VOLUME.to_owned(),
-                    mount_path: path.clone(),
-                    sub_path: Some(part),
-                    ..VolumeMount::default()
-                });
+            let mount = volume_mount(VOLUME, path, Some(part));
+            container.volume_mounts.get_or_insert_default().push(mount);
             spec.volumes.get_or_insert_default().push(Volume {
                 name: VOLUME.to_owned(),
                 persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
@@ -91,12 +84,9 @@ impl SparkSettings {
             (MASTER_VARIABLE, self.master.clone()),
             (SHARED_VARIABLE, shared),
         ] {
-            if value.is_some() {
-                container.env.get_or_insert_default().push(EnvVar {
-                    name: name.to_owned(),
-                    value,
-                    ..EnvVar::default()
-                });
+            if let Some(value) = value {
+                let env = container.env.get_or_insert_default();
+                env.push(variable(name, &value));
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::DeepMerge;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodTemplateSpec, VolumeMount};
+use k8s_openapi::api::core::v1::{Container, EnvVar, Pod, PodSpec, PodTemplateSpec, VolumeMount};
 use serde_json::Value;
 
 /// The container that runs the step.
@@ -176,6 +176,24 @@ fn own_field(pod: &Value, gpu_resource: &str) -> Option<(String, &'static str)> 
     })
 }
 
+pub(crate) fn variable(name: &str, value: &str) -> EnvVar {
+    EnvVar {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+        ..EnvVar::default()
+    }
+}
+
+/// Returns the mount of a volume, or of one of its folders.
+pub(crate) fn volume_mount(volume: &str, path: &str, folder: Option<String>) -> VolumeMount {
+    VolumeMount {
+        name: volume.to_owned(),
+        mount_path: path.to_owned(),
+        sub_path: folder,
+        ..VolumeMount::default()
+    }
+}
+
 fn containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     let init = spec.init_containers.iter().flatten();
     spec.containers.iter().chain(init)
@@ -212,11 +230,8 @@ pub(crate) fn mount(spec: &mut PodSpec, mounts: &[String]) -> Result<(), String>
             )));
         }
         let mount = VolumeMount {
-            name: name.to_owned(),
-            mount_path: path.to_owned(),
-            sub_path: (!folder.is_empty()).then(|| folder.to_owned()),
             read_only: read_only.then_some(true),
-            ..VolumeMount::default()
+            ..volume_mount(name, path, (!folder.is_empty()).then(|| folder.to_owned()))
         };
         if let Some(step) = spec.containers.first_mut() {
             step.volume_mounts.get_or_insert_default().push(mount);

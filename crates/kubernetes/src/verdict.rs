@@ -6,10 +6,9 @@
 
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus};
-use meson_broker::manager::{TaskFailure, TaskReport};
+use meson_broker::manager::{TaskFailure, TaskReport, without_failure};
 use meson_core::run::FailureClass;
 use meson_protocol::pod::{EndState, PodEnd, PodResult};
-use meson_protocol::task::TaskResult;
 
 use crate::template::{EXECUTOR, STEP};
 
@@ -49,7 +48,7 @@ impl End {
     pub(crate) fn report(&self, result: Bytes) -> TaskReport {
         let failure = |message: &str| match &self.cause {
             Some(cause) => TaskFailure {
-                result: without_failure(&result),
+                result: without_failure(&result).unwrap_or_default(),
                 ..cause.clone()
             },
             None => TaskFailure::new(FailureClass::Step, message.to_owned(), result.clone()),
@@ -66,18 +65,6 @@ impl End {
             }
         }
     }
-}
-
-/// Returns the result without the executor's cause of the failure. The resource usage stays.
-fn without_failure(result: &Bytes) -> Bytes {
-    let rest = TaskResult::decode(result).and_then(|result| {
-        TaskResult {
-            failure: None,
-            ..result
-        }
-        .encode()
-    });
-    rest.map(Bytes::from).unwrap_or_default()
 }
 
 /// Reads the state of a Pod.
@@ -236,15 +223,10 @@ fn problem(status: &PodStatus) -> Option<Problem> {
     all.find_map(|container| {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
         let reason = waiting.reason.as_deref()?;
+        // Each container runtime has reasons of its own, so only the harmless ones are listed.
         let permanent = match reason {
-            "InvalidImageName" => true,
-            "ErrImagePull"
-            | "ImagePullBackOff"
-            | "ErrImageNeverPull"
-            | "CreateContainerConfigError"
-            | "CreateContainerError"
-            | "RunContainerError" => false,
-            _ => return None,
+            "" | "ContainerCreating" | "PodInitializing" => return None,
+            reason => reason == "InvalidImageName",
         };
         let details = waiting.message.as_deref().unwrap_or_default();
         Some(Problem {
@@ -262,6 +244,7 @@ fn problem(status: &PodStatus) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use meson_core::run::Failure;
+    use meson_protocol::task::TaskResult;
 
     use super::*;
     use crate::recorded::{recorded, with_message};
@@ -383,6 +366,22 @@ mod tests {
             assert!(problem.message.starts_with(start), "{problem:?}");
             assert_eq!(problem.permanent, permanent, "{name}");
         }
+    }
+
+    #[test]
+    fn unknown_reason_to_wait_is_a_problem() {
+        let text = serde_json::to_string(&recorded::<Pod>("missing-image")).unwrap();
+        let pod = serde_json::from_str(&text.replace("ImagePullBackOff", "ImageInspectError"));
+        let State::Starting(Some(problem)) = state(&pod.unwrap()) else {
+            panic!("expected a problem")
+        };
+        assert!(
+            problem
+                .message
+                .starts_with("ImageInspectError: localhost:1/")
+                && !problem.permanent,
+            "{problem:?}"
+        );
     }
 
     #[test]

@@ -111,7 +111,7 @@ impl Slurm {
     /// # Errors
     /// Slurm does not answer.
     pub async fn cancel(&self, jobs: &[JobId]) -> Result<(), SlurmError> {
-        self.each("scancel", &["--quiet"], jobs).await
+        self.scancel(&[], jobs).await
     }
 
     /// Sends SIGTERM to the batch scripts of jobs, but not to the processes that they have started.
@@ -119,8 +119,7 @@ impl Slurm {
     /// # Errors
     /// Slurm does not answer.
     pub async fn terminate(&self, jobs: &[JobId]) -> Result<(), SlurmError> {
-        self.each("scancel", &["--quiet", "--batch", "--signal=TERM"], jobs)
-            .await
+        self.scancel(&["--batch", "--signal=TERM"], jobs).await
     }
 
     /// Sends a signal to the processes that `srun` has started in jobs.
@@ -128,21 +127,15 @@ impl Slurm {
     /// # Errors
     /// Slurm does not answer.
     pub async fn signal_steps(&self, jobs: &[JobId], signal: i32) -> Result<(), SlurmError> {
-        self.each("scancel", &["--quiet", &format!("--signal={signal}")], jobs)
-            .await
+        self.scancel(&[&format!("--signal={signal}")], jobs).await
     }
 
-    async fn each(
-        &self,
-        program: &'static str,
-        options: &[&str],
-        jobs: &[JobId],
-    ) -> Result<(), SlurmError> {
+    async fn scancel(&self, options: &[&str], jobs: &[JobId]) -> Result<(), SlurmError> {
         for batch in jobs.chunks(CANCEL_BATCH) {
-            let mut arguments: Vec<String> =
-                options.iter().map(|text| (*text).to_owned()).collect();
+            let mut arguments = vec!["--quiet".to_owned()];
+            arguments.extend(options.iter().map(|text| (*text).to_owned()));
             arguments.extend(batch.iter().map(JobId::to_string));
-            match self.run(program, &arguments).await {
+            match self.run("scancel", &arguments).await {
                 // One of the jobs has ended already. The others were handled.
                 Err(SlurmError::Refused { message, .. }) => {
                     tracing::debug!(message, "some jobs had ended already");

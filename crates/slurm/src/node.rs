@@ -33,6 +33,27 @@ pub struct Amounts {
     pub gpus: u64,
 }
 
+impl Amounts {
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            cpus: self.cpus.saturating_add(other.cpus),
+            mem_mib: self.mem_mib.saturating_add(other.mem_mib),
+            gpus: self.gpus.saturating_add(other.gpus),
+        }
+    }
+
+    /// Subtracts `other`. No result is below zero.
+    #[must_use]
+    pub fn minus(self, other: Self) -> Self {
+        Self {
+            cpus: self.cpus.saturating_sub(other.cpus),
+            mem_mib: self.mem_mib.saturating_sub(other.mem_mib),
+            gpus: self.gpus.saturating_sub(other.gpus),
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     /// The name in Slurm.
@@ -112,12 +133,7 @@ impl Node {
 
     /// Returns the resources that no job uses.
     pub fn free(&self) -> Amounts {
-        let (total, used) = (self.total, self.allocated);
-        Amounts {
-            cpus: total.cpus.saturating_sub(used.cpus),
-            mem_mib: total.mem_mib.saturating_sub(used.mem_mib),
-            gpus: total.gpus.saturating_sub(used.gpus),
-        }
+        self.total.minus(self.allocated)
     }
 }
 

@@ -3,7 +3,7 @@
 use meson_core::ids::TaskId;
 use meson_mesos::scheduler::{Accept, Call};
 use meson_mesos::types::{
-    AgentId, Data, ExecutorInfo, Filters, Label, Labels, OfferId, Operation, Resource, TaskInfo,
+    AgentId, Data, ExecutorInfo, Filters, Labels, OfferId, Operation, Resource, TaskInfo,
 };
 
 use super::resources::{take_all, take_ports};
@@ -46,20 +46,14 @@ pub(super) fn accept(
 }
 
 fn labels(task: &TaskId, owner: &str) -> Labels {
-    let label = |key: &str, value: String| Label {
-        key: key.to_owned(),
-        value: Some(value),
-    };
-    Labels {
-        labels: vec![
-            label("meson.run", task.run.to_string()),
-            label("meson.step", task.step.clone()),
-            label("meson.iteration", task.path.to_string()),
-            label("meson.attempt", task.attempt.0.to_string()),
-            label("meson.rank", task.rank.to_string()),
-            label(OWNER_LABEL, owner.to_owned()),
-        ],
-    }
+    Labels::from_iter([
+        ("meson.run", task.run.to_string()),
+        ("meson.step", task.step.clone()),
+        ("meson.iteration", task.path.to_string()),
+        ("meson.attempt", task.attempt.0.to_string()),
+        ("meson.rank", task.rank.to_string()),
+        (OWNER_LABEL, owner.to_owned()),
+    ])
 }
 
 #[cfg(test)]

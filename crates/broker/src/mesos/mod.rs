@@ -83,15 +83,14 @@ pub struct MesosPool {
 
 #[async_trait::async_trait]
 impl Pool for MesosPool {
-    async fn problems(&self) -> Vec<String> {
-        let reached = match client::connect(self) {
-            Ok(client) => client.reach().await,
-            Err(error) => Err(error.to_string()),
-        };
-        let problem = |error| {
+    async fn problems(&self) -> Result<Vec<String>, String> {
+        let problem = |error: String| {
             format!("cannot use a Mesos master: {error}; check `masters`, `tls` and `credential`")
         };
-        reached.err().map(problem).into_iter().collect()
+        match client::connect(self) {
+            Ok(client) => client.reach().await.map(|_| Vec::new()).map_err(problem),
+            Err(error) => Ok(vec![problem(error.to_string())]),
+        }
     }
 
     fn name(&self) -> &str {

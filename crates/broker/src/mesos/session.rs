@@ -18,7 +18,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::task::JoinSet;
 
 use super::translator::{Translated, Translator};
-use crate::manager::{Command, Event, Session, SessionEnd, events};
+use crate::manager::{self, Command, Event, Session, SessionEnd};
 
 /// Most commands and calls that wait. If there are more, the broker waits.
 const BACKLOG: usize = 8192;
@@ -82,7 +82,7 @@ pub fn start(
     Session {
         id: framework.as_str().to_owned(),
         exclusive: true,
-        events: driver.into_events(),
+        events: manager::events(driver, |driver| Box::pin(driver.next())),
         commands,
     }
 }
@@ -104,10 +104,6 @@ struct Driver {
 }
 
 impl Driver {
-    fn into_events(self) -> BoxStream<'static, Result<Event, SessionEnd>> {
-        events(self, |driver| Box::pin(driver.next()))
-    }
-
     async fn next(&mut self) -> Result<Event, SessionEnd> {
         loop {
             if let Some(event) = self.ready.pop_front() {

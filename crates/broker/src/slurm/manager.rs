@@ -17,7 +17,7 @@ use super::queue::Queue;
 use super::session::{Driver, SessionContext};
 use super::spool::Spool;
 use super::users::commands_of;
-use crate::manager::{Remarks, ResourceManager, Session, SessionError};
+use crate::manager::{Remarks, ResourceManager, Session, SessionError, events};
 
 /// Most commands that wait. If there are more, the broker gives the session up.
 const BACKLOG: usize = 8192;
@@ -109,14 +109,14 @@ impl SlurmManager {
         Ok(Session {
             id,
             exclusive: false,
-            events: driver.into_events(),
+            events: events(driver, |driver| Box::pin(driver.next())),
             commands,
         })
     }
 }
 
-/// Returns the problems of a pool, each with its remedy.
-pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
+/// See [`Pool::problems`](crate::Pool::problems).
+pub(super) async fn problems(pool: &SlurmPool) -> Result<Vec<String>, String> {
     let mut problems = Vec::new();
     let mut folders = pool.spool.ancestors();
     let existing = folders.find(|it| it.exists()).unwrap_or(&pool.spool);
@@ -143,11 +143,17 @@ pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
             }
         }
         Err(error @ SlurmError::Indirect(_)) => problems.push(error.to_string()),
-        Err(error) => problems.push(format!(
-            "{error}; check `partition`, `reservation` and `scontrol ping`, and that this machine has the munge key of Slurm"
-        )),
+        Err(error) => {
+            let text = format!(
+                "{error}; check `partition`, `reservation` and `scontrol ping`, and that this machine has the munge key of Slurm"
+            );
+            if error.is_temporary() && problems.is_empty() {
+                return Err(text);
+            }
+            problems.push(text);
+        }
     }
-    problems
+    Ok(problems)
 }
 
 /// Tries the smallest job as each user of the pool.

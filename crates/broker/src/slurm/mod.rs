@@ -86,7 +86,7 @@ pub struct SlurmPool {
 
 #[async_trait::async_trait]
 impl Pool for SlurmPool {
-    async fn problems(&self) -> Vec<String> {
+    async fn problems(&self) -> Result<Vec<String>, String> {
         manager::problems(self).await
     }
 

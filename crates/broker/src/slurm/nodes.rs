@@ -45,7 +45,7 @@ impl Inventory {
             matches!(condition.holds(&agent.context()), Ok(true))
         };
         let free = self.nodes.get(planned).filter(|(node, _)| {
-            spec.gang.is_single() && minus(needed, node.free()) == Amounts::default()
+            spec.gang.is_single() && needed.minus(node.free()) == Amounts::default()
         });
         let prefer = spec
             .prefer
@@ -127,10 +127,8 @@ impl Nodes {
             is_open
         });
         for (node, agent) in nodes.values().filter(|(node, _)| node.closed().is_none()) {
-            let free = minus(
-                node.total,
-                planned.get(&node.name).copied().unwrap_or_default(),
-            );
+            let held = planned.get(&node.name).copied().unwrap_or_default();
+            let free = node.total.minus(held);
             let is_news = match self.reported.get(&node.name) {
                 Some(had) => *had != Some(free),
                 None => free.cpus > 0 && free.mem_mib > self.executor_mib,
@@ -223,22 +221,6 @@ pub(super) fn amounts(task: &TaskInfo, executor_mib: u64) -> Amounts {
         cpus: (total("cpus").ceil() as u64).max(1),
         mem_mib: total("mem").ceil() as u64 + executor_mib,
         gpus: total("gpus").round() as u64,
-    }
-}
-
-pub(super) fn plus(a: Amounts, b: Amounts) -> Amounts {
-    Amounts {
-        cpus: a.cpus.saturating_add(b.cpus),
-        mem_mib: a.mem_mib.saturating_add(b.mem_mib),
-        gpus: a.gpus.saturating_add(b.gpus),
-    }
-}
-
-fn minus(a: Amounts, b: Amounts) -> Amounts {
-    Amounts {
-        cpus: a.cpus.saturating_sub(b.cpus),
-        mem_mib: a.mem_mib.saturating_sub(b.mem_mib),
-        gpus: a.gpus.saturating_sub(b.gpus),
     }
 }
 

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::BoxStream;
 use meson_backoff::Backoff;
 use meson_core::clock::SharedClock;
 use meson_core::ids::TaskId;
@@ -18,7 +17,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::attempts::{Action, Attempts, OWN_UPDATE};
 use super::files::Operation;
@@ -26,7 +25,7 @@ use super::nodes::{Inventory, Nodes};
 use super::queue::Queue;
 use super::spool::{FolderContent, Spool};
 use super::{SlurmPool, job};
-use crate::manager::{Command, Event, LaunchTask, Remarks, SessionEnd, TaskReport, events};
+use crate::manager::{Command, Event, LaunchTask, Remarks, SessionEnd, TaskReport};
 use crate::mesos::{OWNER_LABEL, resources, status};
 
 /// A label of a task for each node on which launches fail.
@@ -43,6 +42,8 @@ const POLL_LATER: u32 = 20;
 const POLL_NODES: u32 = 40;
 /// The pause between two readings of the folders is at least this time for each folder.
 const READ_EACH: Duration = Duration::from_millis(2);
+/// The session ends if a reading takes this time, and ten times [`READ_EACH`] for each folder.
+const READ_WITHIN: Duration = Duration::from_secs(20);
 /// Most submissions at once. Each starts a process and calls the controller.
 const SUBMISSIONS_AT_ONCE: usize = 8;
 
@@ -102,6 +103,8 @@ enum Completed {
     AbsentClaimed(String, std::io::Result<Claim>),
     UpdateWritten(String, std::io::Result<Box<TaskStatus>>),
     Removed(String, std::io::Result<()>),
+    /// The session cannot go on, for this reason.
+    Lost(String),
     /// Nothing follows.
     Other,
 }
@@ -159,11 +162,7 @@ impl Driver {
         driver
     }
 
-    pub(super) fn into_events(self) -> BoxStream<'static, Result<Event, SessionEnd>> {
-        events(self, |driver| Box::pin(driver.next()))
-    }
-
-    async fn next(&mut self) -> Result<Event, SessionEnd> {
+    pub(super) async fn next(&mut self) -> Result<Event, SessionEnd> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(event);
@@ -281,13 +280,20 @@ impl Driver {
         let known = self.attempts.known_updates();
         let spool = Arc::clone(&self.context.spool);
         let session = self.context.session.clone();
-        self.work.spawn_blocking(move || {
+        let limit = READ_WITHIN + 10 * READ_EACH * self.attempts.len() as u32;
+        let reading = tokio::task::spawn_blocking(move || {
             let newest = spool.is_newest(&session);
             let contents = newest.and_then(|newest| Ok((newest, spool.read(&known)?)));
             Completed::Read {
                 began,
                 known,
                 contents,
+            }
+        });
+        self.work.spawn(async move {
+            match timeout(limit, reading).await {
+                Ok(read) => read.unwrap_or_else(|error| Completed::Lost(error.to_string())),
+                Err(_) => Completed::Lost("the shared folder `spool` does not answer".to_owned()),
             }
         });
     }
@@ -331,6 +337,7 @@ impl Driver {
                 jobs,
                 nodes,
             } => self.polled(asked_at, jobs, nodes, actions),
+            Completed::Lost(reason) => self.end = Some(SessionEnd::Lost(reason)),
             Completed::Read {
                 began,
                 known,

@@ -4,10 +4,10 @@
 //! is preempted looks like a failed step to the executor. So if Slurm has ended the job, its cause replaces a failure that
 //! the executor reports. A success is never changed.
 
-use meson_core::run::{Failure, FailureClass};
 use meson_mesos::types::{Data, StatusReason, StatusSource, TaskState, TaskStatus};
-use meson_protocol::task::TaskResult;
 use meson_slurm::{Job, JobState};
+
+use crate::manager::{TaskFailure, without_failure};
 
 /// Why Slurm ended a job. Mesos's states and reasons decide which retry budget is charged.
 struct EndBySlurm {
@@ -67,7 +67,7 @@ pub(super) fn combine(mut status: TaskStatus, job: Option<&Job>, killed: bool) -
     status.state = end.state;
     status.reason = end.reason;
     status.source = Some(StatusSource::Agent);
-    status.data = status.data.as_ref().and_then(without_failure);
+    status.data = status.data.as_deref().and_then(without_failure).map(Data);
     status
 }
 
@@ -83,27 +83,13 @@ pub(super) fn after_progress(mut status: TaskStatus) -> TaskStatus {
 
 /// Returns the final status of a step that no job can run. It is not repeated.
 pub(super) fn invalid(status: TaskStatus, reason: &str) -> TaskStatus {
-    let failure = Some(Failure::new(FailureClass::Step, reason).retryable(false));
-    let result = TaskResult {
-        failure,
-        ..TaskResult::default()
-    };
+    let failure = TaskFailure::invalid(reason.to_owned());
     TaskStatus {
         state: TaskState::Dropped,
-        message: Some(reason.to_owned()),
-        data: result.encode().ok().map(Data::from),
+        message: Some(failure.message),
+        data: Some(Data(failure.result)),
         ..status
     }
-}
-
-/// Returns the result without the executor's cause of the failure. The resource usage stays.
-fn without_failure(data: &Data) -> Option<Data> {
-    let result = TaskResult::decode(data).ok()?;
-    let rest = TaskResult {
-        failure: None,
-        ..result
-    };
-    rest.encode().ok().map(Data::from)
 }
 
 /// Returns the final status of an attempt without a final update of its executor. `started`: an executor has started.
@@ -154,8 +140,9 @@ pub(super) fn final_status(
 
 #[cfg(test)]
 mod tests {
+    use meson_core::run::{Failure, FailureClass};
     use meson_mesos::types::TaskId;
-    use meson_protocol::task::Usage;
+    use meson_protocol::task::{TaskResult, Usage};
     use meson_slurm::JobId;
 
     use super::*;

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use meson_core::ids::{RunId, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::matching::Offer;
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::Bytes;
@@ -23,6 +23,7 @@ use meson_protocol::task::{TaskResult, Usage};
 
 use super::Broker;
 use super::queue::{CrowdedOffers, PlacedRequest};
+use super::step::{Step, step_of};
 use super::task::TrackedTask;
 
 /// The most that an attempt needs. So at least as many async steps run as other steps would.
@@ -42,7 +43,7 @@ const MAX_STEPS: usize = 10_000;
 
 /// What the attempts of each async step have used.
 #[derive(Debug, Default)]
-pub(super) struct AsyncSteps(BTreeMap<(RunId, String), StepUse>);
+pub(super) struct AsyncSteps(BTreeMap<Step, StepUse>);
 
 #[derive(Debug, Default, Clone, Copy)]
 struct StepUse {
@@ -62,10 +63,6 @@ impl AsyncSteps {
             ..Resources::ZERO
         })
     }
-}
-
-fn step_of(task: &TaskId) -> (RunId, String) {
-    (task.run.clone(), task.step.clone())
 }
 
 /// Returns the need of processors between two reports.
@@ -162,14 +159,7 @@ impl Broker {
         if waiting.is_empty() || self.settings.manager_places {
             return None;
         }
-        let machine = self.settings.machine_cpus.map(|cpus| {
-            let all = Resources {
-                cpus,
-                mem: self.settings.machine_mem,
-                ..Resources::ZERO
-            };
-            Space::new(self.held.values().fold(all, |left, it| left.minus(it)))
-        });
+        let machine = self.settings.machine_left(&self.held).map(Space::new);
         let agents = offers.iter().map(|it| Space::new(it.total.minus(&it.held)));
         let mut room = AsyncRoom {
             agents: agents.collect(),

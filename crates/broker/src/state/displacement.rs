@@ -174,15 +174,8 @@ impl Broker {
             let owner = Some(owner.clone());
             Some(Limit { owner, left })
         });
-        let machine = self.settings.machine_cpus.map(|cpus| {
-            let all = Resources {
-                cpus,
-                mem: self.settings.machine_mem,
-                ..Resources::UNLIMITED
-            };
-            let left = held.values().fold(all, |left, it| left.minus(it));
-            Limit { owner: None, left }
-        });
+        let machine = self.settings.machine_left(held);
+        let machine = machine.map(|left| Limit { owner: None, left });
         quotas.chain(machine).collect()
     }
 
@@ -196,14 +189,8 @@ impl Broker {
     ) {
         // All tasks of a gang get the notice at once, because their checkpoint needs all of them.
         for member in Vec::from_iter(victims.iter().flat_map(|it| self.members(it))) {
-            if let Some(known) = self
-                .tasks
-                .get_mut(&member)
-                .filter(|it| it.is_launched() && !it.killing)
-            {
-                known.kill(now);
-                known.vacating = true;
-                known.displaced_by = Some(Box::new(task.clone()));
+            if let Some(known) = self.tasks.get_mut(&member) {
+                known.vacate(Some(&task), now);
             }
         }
         let claim = self

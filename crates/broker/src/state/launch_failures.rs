@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use meson_core::ids::{Attempt, IterPath, RunId, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::matching::fits_when_empty;
 use meson_core::run::{Failure, FailureClass};
 use meson_core::units::{Duration, Timestamp};
@@ -11,6 +11,7 @@ use meson_protocol::api::Reason;
 use meson_protocol::task::TaskResult;
 
 use super::queue::Site;
+use super::step::{Step, step_of, tasks_of};
 use super::task::TrackedTask;
 use super::{Broker, Output};
 use crate::manager::{TaskFailure, TaskReport, TaskUpdate};
@@ -246,25 +247,15 @@ impl Broker {
         let earlier = self
             .manager_chooses_node()
             .then(|| faults.failed_steps(site));
-        std::iter::once((site.task.run.clone(), site.task.step.clone()))
+        std::iter::once(step_of(site.task))
             .chain(earlier.unwrap_or_default())
-            .find_map(|(run, step)| self.task_elsewhere(run, step, site))
+            .find_map(|step| self.task_elsewhere(&step, site))
     }
 
     /// Returns a task of a step that runs on another machine.
-    fn task_elsewhere(&self, run: RunId, step: String, site: Site<'_>) -> Option<TaskId> {
-        let first = TaskId {
-            run,
-            step,
-            path: IterPath::default(),
-            attempt: Attempt(0),
-            rank: 0,
-        };
-        self.tasks
-            .range(first.clone()..)
-            .take_while(|(id, _)| id.run == first.run && id.step == first.step)
-            .filter(|(_, it)| it.is_launched() && it.launched_at.is_none() && it.wait.is_none())
-            .filter(|(_, it)| !it.killing && !it.unreachable)
+    fn task_elsewhere(&self, step: &Step, site: Site<'_>) -> Option<TaskId> {
+        tasks_of(&self.tasks, step)
+            .filter(|(_, it)| it.is_running())
             .find(|(_, it)| {
                 self.machine_of(it)
                     .is_none_or(|(agent, _)| agent != site.agent)

@@ -64,11 +64,6 @@ impl Broker {
             {
                 return None;
             }
-            let runs = other.is_launched()
-                && other.launched_at.is_none()
-                && other.wait.is_none()
-                && !other.killing
-                && !other.unreachable;
             let is_on_usable_node = shape.require.is_none()
                 || other
                     .request
@@ -78,7 +73,7 @@ impl Broker {
                 0 => missing.cpus.0 > 0 || missing.mem.0 > 0,
                 _ => missing.gpus > 0 && holding.resources.gpus > 0,
             };
-            if priority < shape.priority && runs && is_on_usable_node && helps {
+            if priority < shape.priority && other.is_running() && is_on_usable_node && helps {
                 candidates.push((priority, Reverse(holding.since), id));
             }
         }

@@ -20,7 +20,7 @@
 //! | `manager_queue` | launched tasks that wait in the queue of their resource manager |
 //! | `launch_failures` | decides whether a failed launch counts for its step |
 //! | `memory` | finds the task that used too much memory, if several share a container |
-//! | `task`, `tasks`, `role` | data about one task, all tasks, one role |
+//! | `task`, `tasks`, `step`, `role` | data about one task, all tasks, one step, one role |
 //! | `agents`, `queue` | agents with their capacity; waiting requests, and why they wait |
 //! | the other files | one rule each: [`circuit_breaker`], [`hold_timeout`], [`maintenance`], [`ports`], [`rate_limiter`], [`recent`], [`reconciler`] |
 //!
@@ -50,6 +50,7 @@ mod release;
 mod requests;
 mod role;
 mod session;
+mod step;
 mod task;
 mod tasks;
 #[cfg(test)]

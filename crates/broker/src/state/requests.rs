@@ -7,7 +7,7 @@ use meson_core::run::Seat;
 use meson_core::run::backlog::Backlog;
 use meson_core::units::Timestamp;
 
-use super::queue::QueuedRequest;
+use super::queue::{Holding, QueuedRequest};
 use super::task::TrackedTask;
 use super::updates::{acknowledge, failed};
 use super::{Broker, Output, TaskSignal};
@@ -87,8 +87,8 @@ impl Broker {
             priority: self.settings.priority_of(&claim.owner, claim.priority),
             ..claim.clone()
         };
-        role.queue
-            .hold_found(task.clone(), agent, &resources, &claim, now);
+        let holding = Holding::new(agent, resources, &claim, now);
+        role.queue.ledger.add(task.clone(), holding);
     }
 
     pub(super) fn adopt(
@@ -299,7 +299,7 @@ impl Broker {
             }
         }
         let role = self.roles.get_mut(self.settings.role_of(&known.owner))?;
-        role.queue.released(task);
+        role.queue.ledger.released(task);
         if let Some(agent) = &known.agent {
             role.agents.release(agent, task, &known.resources);
             if known.launched_at.is_some() {

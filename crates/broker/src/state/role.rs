@@ -12,7 +12,7 @@ use crate::settings::Settings;
 /// this time, because waiting itself changes the result: long-waiting requests get room reserved.
 const MATCH_AGAIN: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RoleState {
     pub(super) role: String,
     pub(super) queue: Queue,
@@ -36,15 +36,7 @@ impl RoleState {
     pub(super) fn new(role: &str) -> Self {
         Self {
             role: role.to_owned(),
-            queue: Queue::default(),
-            agents: Agents::default(),
-            rate_limited: false,
-            agents_full: false,
-            machine_full: false,
-            demand_grown: false,
-            sent_demand: None,
-            changed: false,
-            matched_at: Timestamp(0),
+            ..Self::default()
         }
     }
 

@@ -17,7 +17,7 @@ const KILL_AGAIN_MAX: Duration = Duration::from_secs(300);
 const MAX_KEPT: usize = 8;
 
 /// A task that has left the queue, or that another broker has launched.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct TrackedTask {
     pub(super) agent: Option<String>,
     /// The task that runs this attempt. `None`: it has its own.
@@ -82,7 +82,7 @@ pub(super) struct Wait {
     pub(super) freed: Resources,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) enum Stage {
     /// Capacity is held for the task until `until`. Then the request returns to the queue.
     Placed {
@@ -92,6 +92,7 @@ pub(super) enum Stage {
         since: Timestamp,
         until: Timestamp,
     },
+    #[default]
     Launched,
 }
 
@@ -124,32 +125,7 @@ impl TrackedTask {
             worker: seat.as_ref().and_then(|seat| seat.worker.clone()),
             agent: seat.map(|seat| seat.id),
             resources: Resources::ZERO,
-            owner: String::new(),
-            stage: Stage::Launched,
-            observed: false,
-            reported: false,
-            unreachable: false,
-            killing: false,
-            vacating: false,
-            displaced_by: None,
-            for_maintenance: false,
-            kills: 0,
-            next_action: None,
-            launched_at: None,
-            container: None,
-            request: None,
-            wait: None,
-            host: None,
-            node: None,
-            excluded: Vec::new(),
-            early_result: None,
-            peak_rss_bytes: 0,
-            usage: None,
-            cpus: None,
-            bystander: false,
-            last_message: 0,
-            kept_updates: Vec::new(),
-            indexed: None,
+            ..Self::default()
         }
     }
 
@@ -176,6 +152,12 @@ impl TrackedTask {
 
     pub(super) fn is_launched(&self) -> bool {
         matches!(self.stage, Stage::Launched)
+    }
+
+    /// Returns whether it has started, is reachable, and is not being killed.
+    pub(super) fn is_running(&self) -> bool {
+        let has_started = self.is_launched() && self.launched_at.is_none() && self.wait.is_none();
+        has_started && !self.killing && !self.unreachable
     }
 
     /// Returns whether another broker has launched it, and its resources are unknown.

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use meson_core::expression::{Piece, ResolvedText};
-use meson_core::ids::{RunId, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
-use meson_protocol::task::{THREADS, TaskPayload};
+use meson_protocol::task::TaskPayload;
 
 use super::Broker;
+use super::step::{Step, step_of};
 
 const MAX_REMEMBERED: usize = 1_000;
 
 /// The smallest share of each step. Libraries read it during their import, so the last iterations of a loop would need new
 /// templates for a larger one.
-pub(super) type ThreadShares = BTreeMap<(RunId, String), u64>;
+pub(super) type ThreadShares = BTreeMap<Step, u64>;
 
 impl Broker {
     /// Returns the payload with the task's share of the cores. `None`: the request of the task decides.
@@ -27,9 +27,7 @@ impl Broker {
         if self.thread_shares.len() > MAX_REMEMBERED {
             self.thread_shares.clear();
         }
-        let least = self
-            .thread_shares
-            .entry((task.run.clone(), task.step.clone()));
+        let least = self.thread_shares.entry(step_of(task));
         let least = least.and_modify(|it| *it = share.min(*it)).or_insert(share);
         if *least <= 1 {
             return None;
@@ -39,10 +37,7 @@ impl Broker {
         if payload.spec.options.warm && (wanted > own.0 || !task.path.0.is_empty()) {
             return None;
         }
-        payload.spec.env.insert(
-            THREADS.to_owned(),
-            ResolvedText(vec![Piece::Text(least.to_string())]),
-        );
+        payload.spec.threads = Some(*least);
         payload.encode().ok().map(Bytes::from)
     }
 }

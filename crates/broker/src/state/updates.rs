@@ -104,6 +104,11 @@ impl Broker {
             ..TrackedTask::found(None)
         });
         known.found_at(update.agent.as_ref());
+        if known.killing && known.vacating && update.report.is_final() {
+            // The broker has ended it, and not its run. So the run may still have to commit this end.
+            known.killing = false;
+            known.next_action = Some(now);
+        }
         if !known.killing {
             known.keep_update(update);
             return;
@@ -284,7 +289,7 @@ impl Broker {
             return;
         };
         if let AttemptState::Finished { data } = state {
-            role.queue.finished(task, now);
+            role.queue.ledger.finished(task, now);
             self.note_success(task, data);
         }
     }
@@ -301,12 +306,7 @@ fn failed_with(failure: TaskFailure) -> AttemptState {
 
 /// Returns the state of an attempt that failed because of the infrastructure.
 pub(super) fn failed(message: &str) -> AttemptState {
-    AttemptState::Failed {
-        class: FailureClass::Infrastructure,
-        cause: Some(FailureCause::Other),
-        message: message.to_owned(),
-        data: Bytes::new(),
-    }
+    failed_with(TaskFailure::infrastructure(message))
 }
 
 /// Returns the command that acknowledges an update, if it needs one.

@@ -62,6 +62,7 @@ pub(crate) enum Hold {
     Blocked(String),
 }
 
+#[derive(Default)]
 struct Attempt {
     place: String,
     resources: Resources,
@@ -405,18 +406,8 @@ impl Attempt {
         Self {
             place: place.to_owned(),
             resources,
-            state: None,
             since: now,
-            uid: None,
-            killed: false,
-            excludes_nodes: false,
-            examine_at: None,
-            may_wait_for_volume: false,
-            hold: None,
-            deleted_at: None,
-            end: None,
-            reported_at: None,
-            removed: false,
+            ..Self::default()
         }
     }
 

@@ -22,7 +22,6 @@ use meson_slurm::node::Amounts;
 use meson_slurm::{Job, JobId, JobState, SlurmError};
 
 use self::attempt::{Attempt, RETRY, Submission};
-use super::nodes::plus;
 use super::spool::FolderContent;
 use crate::manager::TaskReport;
 
@@ -121,7 +120,7 @@ impl Attempts {
         let mut planned = BTreeMap::new();
         for attempt in self.all.values().filter(|it| !it.closed) {
             let held: &mut Amounts = planned.entry(attempt.node.clone()).or_default();
-            *held = plus(*held, attempt.amounts);
+            *held = held.plus(attempt.amounts);
         }
         planned
     }

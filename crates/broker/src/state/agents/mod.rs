@@ -70,19 +70,6 @@ impl Agents {
         self.entry(agent).hold_found(resources);
     }
 
-    /// Counts the resources of a worker as room of another kind.
-    pub(super) fn change_room(
-        &mut self,
-        agent: &str,
-        resources: &Resources,
-        before: Option<Room>,
-        after: Option<Room>,
-    ) {
-        if let Some(agent) = self.0.get_mut(agent) {
-            agent.change_room(resources, before, after);
-        }
-    }
-
     /// Returns the resources that a task with this request holds on the agent.
     pub(super) fn amount_held(&self, agent: &str, requested: &Resources) -> Resources {
         let agent = self.0.get(agent);

@@ -178,7 +178,7 @@ impl AgentRecord {
     }
 
     /// Counts the resources of a worker as room of another kind.
-    pub(super) fn change_room(
+    pub(in crate::state) fn change_room(
         &mut self,
         resources: &Resources,
         before: Option<Room>,

@@ -5,43 +5,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meson_core::ids::{Attempt, IterPath, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::run::backlog::Backlog;
 use meson_core::units::{Duration, Timestamp};
 
 use super::{Queue, QueuedRequest};
+use crate::state::step::{Step, step_of, tasks_of};
 
 /// How long the matching waits for further requests. Their run needs one commit.
 pub(in crate::state) const REFILL_WITHIN: Duration = Duration(500);
 
-/// All keys are from [`step_of`].
 #[derive(Debug, Default)]
 pub(super) struct Backlogs {
-    by_step: BTreeMap<TaskId, Backlog>,
+    by_step: BTreeMap<Step, Backlog>,
     /// Steps that may have no request left.
-    shrunk: BTreeSet<TaskId>,
+    shrunk: BTreeSet<Step>,
     /// The step for which the matching waits, and until when.
-    awaited: Option<(TaskId, Timestamp)>,
-}
-
-/// Returns an id that sorts directly before all tasks of the same step.
-fn step_of(task: &TaskId) -> TaskId {
-    TaskId {
-        run: task.run.clone(),
-        step: task.step.clone(),
-        path: IterPath::default(),
-        attempt: Attempt(0),
-        rank: 0,
-    }
-}
-
-fn is_same_step(one: &TaskId, other: &TaskId) -> bool {
-    one.run == other.run && one.step == other.step
+    awaited: Option<(Step, Timestamp)>,
 }
 
 impl Backlogs {
     pub(super) fn added(&mut self, task: &TaskId) {
-        self.awaited.take_if(|(step, _)| is_same_step(step, task));
+        self.awaited.take_if(|(step, _)| *step == step_of(task));
     }
 
     pub(super) fn removed(&mut self, task: &TaskId) {
@@ -50,15 +35,18 @@ impl Backlogs {
         }
     }
 
+    fn refills(&self, step: &Step) -> bool {
+        self.by_step.get(step).is_some_and(|it| it.refills)
+    }
+
     pub(super) fn count(&self) -> usize {
         self.by_step.values().map(|it| it.count).sum()
     }
 }
 
 impl Queue {
-    fn first_of(&self, step: &TaskId) -> Option<(&TaskId, &QueuedRequest)> {
-        let first = self.requests.range::<TaskId, _>(step..).next();
-        first.filter(|(task, _)| is_same_step(task, step))
+    fn first_of(&self, step: &Step) -> Option<(&TaskId, &QueuedRequest)> {
+        tasks_of(&self.requests, step).next()
     }
 
     /// Notes the backlog of the task's step, if the step has requests here.
@@ -81,7 +69,7 @@ impl Queue {
     /// Returns a request of each step with a backlog, and its count. Leaves out the step of `own`.
     pub(super) fn other_backlogs(&self, own: &TaskId) -> Vec<(&TaskId, &QueuedRequest, usize)> {
         let all = self.backlogs.by_step.iter();
-        all.filter(|(step, _)| !is_same_step(step, own))
+        all.filter(|(step, _)| **step != step_of(own))
             .filter_map(|(step, backlog)| {
                 let (task, request) = self.first_of(step)?;
                 Some((task, request, backlog.count))
@@ -95,13 +83,7 @@ impl Queue {
             return false;
         }
         let step = step_of(task);
-        let second = self.requests.range::<TaskId, _>(&step..).nth(1);
-        second.is_none_or(|(it, _)| !is_same_step(it, task))
-            && self
-                .backlogs
-                .by_step
-                .get(&step)
-                .is_some_and(|it| it.refills)
+        self.backlogs.refills(&step) && tasks_of(&self.requests, &step).nth(1).is_none()
     }
 
     /// Lets the matching wait if it has placed the last request of a step, and more will follow.
@@ -110,12 +92,7 @@ impl Queue {
             return;
         }
         let step = step_of(placed);
-        let refills = self
-            .backlogs
-            .by_step
-            .get(&step)
-            .is_some_and(|it| it.refills);
-        if refills && self.first_of(&step).is_none() {
+        if self.backlogs.refills(&step) && self.first_of(&step).is_none() {
             self.backlogs.awaited = Some((step, now.after(REFILL_WITHIN)));
         }
     }

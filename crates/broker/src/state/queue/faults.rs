@@ -8,8 +8,10 @@
 
 use std::collections::BTreeMap;
 
-use meson_core::ids::{Attempt, RunId, TaskId};
+use meson_core::ids::{Attempt, TaskId};
 use meson_core::units::{Duration, Timestamp};
+
+use crate::state::step::{Step, step_of};
 
 /// The pauses before probes, in seconds. The last one is repeated.
 const PAUSES: [u64; 4] = [5, 20, 80, 300];
@@ -23,8 +25,6 @@ const MAX_EXCUSES: u32 = 3;
 const MAX_STEPS: usize = 1_000;
 /// Most iterations whose excuses are counted.
 const MAX_EXCUSED: usize = 20_000;
-
-type Step = (RunId, String);
 
 #[derive(Debug, Default)]
 pub(in crate::state) struct Faults {
@@ -70,17 +70,13 @@ pub(in crate::state) struct Site<'a> {
     pub(in crate::state) host: &'a str,
 }
 
-fn step(task: &TaskId) -> Step {
-    (task.run.clone(), task.step.clone())
-}
-
 impl Record {
     fn is_set_aside(&self) -> bool {
         self.starts_elsewhere && self.in_a_row >= SET_ASIDE_AFTER
     }
 
     fn is_closed_to(&self, task: &TaskId) -> bool {
-        self.is_set_aside() || self.steps.get(&step(task)) == Some(&true)
+        self.is_set_aside() || self.steps.get(&step_of(task)) == Some(&true)
     }
 
     /// Returns whether the agent is still closed after a probe.
@@ -122,7 +118,7 @@ impl Faults {
     pub(in crate::state) fn lost(&mut self, site: Site<'_>, now: Timestamp) {
         self.record(site, now)
             .steps
-            .entry(step(site.task))
+            .entry(step_of(site.task))
             .or_insert(false);
     }
 
@@ -146,7 +142,7 @@ impl Faults {
     ) -> bool {
         let record = self.record(site, now);
         let was_closed = record.is_closed_to(site.task);
-        record.steps.insert(step(site.task), true);
+        record.steps.insert(step_of(site.task), true);
         record.in_a_row = record.in_a_row.saturating_add(has_choice.into());
         message.clone_into(&mut record.message);
         record.pause(now);
@@ -238,7 +234,7 @@ impl Faults {
             let access = match (it.is_closed_to(task), it.paused_until) {
                 (true, Some(_)) => Access::Paused,
                 (true, None) => Access::Probe,
-                _ if it.steps.contains_key(&step(task)) => Access::LastChoice,
+                _ if it.steps.contains_key(&step_of(task)) => Access::LastChoice,
                 _ => return None,
             };
             Some((agent.clone(), access))

@@ -5,25 +5,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meson_core::ids::{Attempt, IterPath, RunId, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
 use meson_core::run::Allocation;
 use meson_core::units::{Duration, Timestamp};
 
-use super::QueuedRequest;
+use crate::state::step::{Step, step_of, tasks_of};
 
 /// Most steps whose durations are remembered. When there are more, all are forgotten.
 const MAX_STEPS: usize = 20_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(in crate::state) struct Ledger {
     holdings: BTreeMap<TaskId, Holding>,
     /// The preemptible ones, with their priorities.
     pub(super) preemptible: BTreeSet<(i32, TaskId)>,
     durations: BTreeMap<Step, Durations>,
 }
-
-type Step = (RunId, String);
 
 /// The resources of a task.
 #[derive(Debug, Clone)]
@@ -56,26 +54,8 @@ pub(super) struct Estimate {
 }
 
 impl Holding {
-    pub(super) fn new(
-        request: &QueuedRequest,
-        agent: &str,
-        resources: Resources,
-        now: Timestamp,
-    ) -> Self {
-        Self {
-            agent: agent.to_owned(),
-            resources,
-            owner: request.owner.clone(),
-            since: now,
-            is_start: true,
-            yields: request.shape.preemptible.then_some(request.shape.priority),
-            timeout: request.shape.lasts,
-            deadline: request.deadline,
-        }
-    }
-
-    /// Returns the holding of a task that another broker has placed.
-    pub(super) fn found(
+    /// Returns the holding of a task that this or another broker has placed.
+    pub(in crate::state) fn new(
         agent: &str,
         resources: Resources,
         claim: &Allocation,
@@ -95,20 +75,22 @@ impl Holding {
 }
 
 impl Ledger {
-    pub(super) fn add(&mut self, task: TaskId, holding: Holding) {
+    pub(in crate::state) fn add(&mut self, task: TaskId, holding: Holding) {
         self.released(&task);
         self.preemptible
             .extend(holding.yields.map(|it| (it, task.clone())));
         self.holdings.insert(task, holding);
     }
 
-    pub(super) fn released(&mut self, task: &TaskId) {
+    /// Notes that a task holds nothing any more.
+    pub(in crate::state) fn released(&mut self, task: &TaskId) {
         if let Some(priority) = self.holdings.remove(task).and_then(|it| it.yields) {
             self.preemptible.remove(&(priority, task.clone()));
         }
     }
 
-    pub(super) fn pass(&mut self, from: &TaskId, to: &TaskId) {
+    /// Notes that another attempt of the same worker holds the resources.
+    pub(in crate::state) fn pass(&mut self, from: &TaskId, to: &TaskId) {
         if let Some(mut holding) = self.holdings.get(from).cloned() {
             holding.is_start = false;
             self.released(from);
@@ -128,7 +110,8 @@ impl Ledger {
             .collect()
     }
 
-    pub(super) fn finished(&mut self, task: &TaskId, now: Timestamp) {
+    /// Notes that a task has succeeded. Its duration is used to estimate those of the step's other tasks.
+    pub(in crate::state) fn finished(&mut self, task: &TaskId, now: Timestamp) {
         let holding = self.holdings.get(task);
         let Some(holding) = holding.filter(|holding| holding.is_start) else {
             return;
@@ -136,26 +119,16 @@ impl Ledger {
         if self.durations.len() >= MAX_STEPS {
             self.durations.clear();
         }
-        let step = (task.run.clone(), task.step.clone());
-        let durations = self.durations.entry(step).or_default();
+        let durations = self.durations.entry(step_of(task)).or_default();
         durations.tasks += 1;
         let took = now.since(holding.since).0;
         durations.total_ms = durations.total_ms.saturating_add(took);
     }
 
     /// Returns how many tasks of a step are on each agent.
-    pub(super) fn running(&self, run: &RunId, step: &str) -> BTreeMap<&str, u32> {
-        let first = TaskId {
-            rank: 0,
-            run: run.clone(),
-            step: step.to_owned(),
-            path: IterPath::default(),
-            attempt: Attempt(0),
-        };
-        let from_first = self.holdings.range(first..);
-        let of_step = from_first.take_while(|(task, _)| task.run == *run && task.step == step);
+    pub(super) fn running(&self, step: &Step) -> BTreeMap<&str, u32> {
         let mut agents = BTreeMap::new();
-        for (_, holding) in of_step {
+        for (_, holding) in tasks_of(&self.holdings, step) {
             *agents.entry(holding.agent.as_str()).or_default() += 1;
         }
         agents
@@ -175,8 +148,7 @@ impl Ledger {
         holding: &Holding,
         now: Timestamp,
     ) -> Option<Estimate> {
-        let step = (task.run.clone(), task.step.clone());
-        let earlier = self.durations.get(&step).map(|durations| {
+        let earlier = self.durations.get(&step_of(task)).map(|durations| {
             let average = Duration(durations.total_ms / durations.tasks.max(1));
             (holding.since.after(average), "earlier")
         });

@@ -8,12 +8,14 @@ use meson_core::matching::{
     match_offers,
 };
 use meson_core::resources::Resources;
+use meson_core::run::Allocation;
 use meson_core::units::Timestamp;
 
 use super::faults::Access;
 use super::ledger::Holding;
 use super::{ClassKey, Queue, QueuedRequest};
 use crate::settings::OwnerTerms;
+use crate::state::step::step_of;
 
 /// A request that has left the queue because it has a place.
 #[derive(Debug)]
@@ -205,9 +207,13 @@ impl Queue {
                 }
                 let request = self.remove(&task)?;
                 self.await_refill(&task, now);
+                let claim = Allocation {
+                    started_at: Some(now),
+                    ..Allocation::from(&request)
+                };
                 for (rank, place) in (0..).zip(&places) {
                     let agent = offers[place.offer].agent.id();
-                    let holding = Holding::new(&request, agent, place.resources, now);
+                    let holding = Holding::new(agent, place.resources, &claim, now);
                     self.ledger.add(task.member(rank), holding);
                 }
                 Some(PlacedRequest {
@@ -282,7 +288,7 @@ impl Queue {
     /// Returns the class of a request. The step matters if its tasks are spread over agents.
     fn class_key(&self, task: &TaskId, request: &QueuedRequest) -> ClassKey {
         let step_matters = request.shape.spread.is_some();
-        let step = || (task.run.clone(), task.step.clone());
+        let step = || step_of(task);
         let is_async = request.shape.resources.is_for_waiting();
         let crowded = is_async.then(|| self.crowded.get(&step())).flatten();
         ClassKey {
@@ -320,8 +326,8 @@ impl Queue {
             }
             class.avoid.sort_unstable();
             class.excluded.sort_unstable();
-            if let Some((run, step)) = &key.step {
-                let running = self.ledger.running(run, step).into_iter();
+            if let Some(step) = &key.step {
+                let running = self.ledger.running(step).into_iter();
                 class.running = running
                     .filter_map(|(agent, tasks)| Some((*agents.get(agent)?, tasks)))
                     .collect();

@@ -21,7 +21,7 @@ mod urgent;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use meson_core::ids::{RunId, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::matching::{ConstraintCache, Shape};
 use meson_core::resources::Resources;
 use meson_core::run::Allocation;
@@ -32,9 +32,11 @@ pub(super) use self::backlogs::REFILL_WITHIN;
 pub(super) use self::faults::Site;
 use self::faults::{Access, Faults};
 use self::groups::Groups;
-use self::ledger::{Holding, Ledger};
+pub(super) use self::ledger::Holding;
+use self::ledger::Ledger;
 use self::matching::LastMatching;
 pub(super) use self::matching::{OfferPlace, PlacedRequest};
+use super::step::Step;
 
 /// A request that waits for a place.
 #[derive(Debug, Clone)]
@@ -72,7 +74,7 @@ impl From<&QueuedRequest> for Allocation {
 }
 
 /// For async steps of runs, the indexes of the offers on which they have no room.
-pub(super) type CrowdedOffers = BTreeMap<(RunId, String), Vec<usize>>;
+pub(super) type CrowdedOffers = BTreeMap<Step, Vec<usize>>;
 
 /// All requests of a role that have no place yet.
 #[derive(Debug, Default)]
@@ -87,7 +89,7 @@ pub(super) struct Queue {
     /// Grows whenever the set of shapes changes.
     shapes_version: u64,
     constraints: ConstraintCache,
-    ledger: Ledger,
+    pub(super) ledger: Ledger,
     pub(super) faults: Faults,
     /// Whether agents without an offer run our tasks. A new broker learns the size of a full agent only when a task ends there.
     pub(super) has_unknown_agents: bool,
@@ -110,7 +112,7 @@ pub(super) struct Queue {
 struct ClassKey {
     shape: Shape,
     /// The run and the step, if they matter.
-    step: Option<(RunId, String)>,
+    step: Option<Step>,
     /// The agents with a fault that concerns the requests.
     access: BTreeMap<String, Access>,
     /// See [`CrowdedOffers`].
@@ -215,34 +217,6 @@ impl Queue {
         if let Some(last) = &mut self.last_matching {
             last.forget_agent(agent);
         }
-    }
-
-    /// Notes the resources of a task that another broker has placed.
-    pub(super) fn hold_found(
-        &mut self,
-        task: TaskId,
-        agent: &str,
-        resources: &Resources,
-        claim: &Allocation,
-        now: Timestamp,
-    ) {
-        let holding = Holding::found(agent, *resources, claim, now);
-        self.ledger.add(task, holding);
-    }
-
-    /// Notes that another attempt of the same worker holds the resources.
-    pub(super) fn pass_holding(&mut self, from: &TaskId, to: &TaskId) {
-        self.ledger.pass(from, to);
-    }
-
-    /// Notes that a task holds nothing any more.
-    pub(super) fn released(&mut self, task: &TaskId) {
-        self.ledger.released(task);
-    }
-
-    /// Notes that a task has succeeded. Its duration is used to estimate those of the step's other tasks.
-    pub(super) fn finished(&mut self, task: &TaskId, now: Timestamp) {
-        self.ledger.finished(task, now);
     }
 
     #[cfg(test)]

@@ -98,8 +98,9 @@ fn explain_lists_tasks_holding_resources() {
     pool.queue.add(task(1, 1), request(4, "bob"));
     assert_eq!(pool.place(&[offer("a", 6, 0)], 0).len(), 2);
     pool.queue
+        .ledger
         .finished(&task(1, 0), START.after(Duration::from_secs(60)));
-    pool.queue.released(&task(1, 0));
+    pool.queue.ledger.released(&task(1, 0));
 
     pool.queue.add(task(2, 0), request(4, "ada"));
     pool.place(&[offer("a", 6, 4)], 61_000);
@@ -295,8 +296,8 @@ fn iterations_are_spread_over_agents_across_calls() {
         places.extend(pool.place(&agents, 0).into_iter().map(|(_, offer)| offer));
     }
     assert_eq!(places, [0, 1, 0, 1]);
-    pool.queue.released(&task(1, 1));
-    pool.queue.released(&task(1, 3));
+    pool.queue.ledger.released(&task(1, 1));
+    pool.queue.ledger.released(&task(1, 3));
     let mut spread = request(1, "ada");
     spread.shape.spread = Some(Spread::Agents);
     pool.queue.add(task(1, 9), spread);

@@ -177,3 +177,16 @@ fn agent_is_vacated_before_its_maintenance_if_configured() {
     assert!(format!("{out:?}").contains("the maintenance of a.example"));
     assert_eq!(failure(&out), Some(FailureClass::Infrastructure));
 }
+
+#[test]
+fn end_of_a_vacated_task_waits_for_its_next_step_actor() {
+    let (mut world, from) = about_to_vacate();
+    world.wait(1_000);
+    world.event(maintenance("a", from));
+    world.input(Input::Unobserved(task(1)));
+    let killed = TaskReport::Killed(TaskFailure::infrastructure("killed"));
+    let out = world.update(1, killed, Some(b"2"));
+    assert_eq!(count(&out, is_acknowledge), 0);
+    let out = world.adopt(task(1));
+    assert!(format!("{out:?}").contains("the maintenance of a.example"));
+}

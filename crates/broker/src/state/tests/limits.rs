@@ -255,7 +255,6 @@ fn agents_of_one_machine_share_its_processors() {
 
 #[test]
 fn steps_without_cpus_divide_the_idle_cores() {
-    use meson_core::expression::Piece;
     for (steps, expected) in [(1, Some("8")), (2, Some("4")), (12, None)] {
         let mut world = World::with(|it| it.machine_cpus = Some(MilliCpus(8000)));
         for n in 0..steps {
@@ -269,14 +268,10 @@ fn steps_without_cpus_divide_the_idle_cores() {
         }
         let count = placed(&world.report("a", 8)).len() as u32;
         let out = world.confirm(0..count);
-        let env = TaskPayload::decode(&launches(&out)[0].payload)
+        let spec = TaskPayload::decode(&launches(&out)[0].payload)
             .unwrap()
-            .spec
-            .env;
-        let threads = env
-            .get(meson_protocol::task::THREADS)
-            .map(|it| it.0[0].clone());
-        assert_eq!(threads, expected.map(|it| Piece::Text(it.to_owned())));
+            .spec;
+        assert_eq!(spec.threads.map(|it| it.to_string()).as_deref(), expected);
     }
 }
 

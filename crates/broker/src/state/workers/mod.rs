@@ -67,7 +67,7 @@ pub(super) struct Workers {
     changed: BTreeSet<TaskId>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Worker {
     agent: String,
     /// The owner and the resources of its attempts. Unknown until it reports a success to this broker.
@@ -93,8 +93,9 @@ struct Worker {
     room: Option<Room>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 enum Phase {
+    #[default]
     Busy,
     Idle,
     Leaving,
@@ -106,19 +107,8 @@ impl Worker {
     fn new(agent: String) -> Self {
         Self {
             agent,
-            owner: String::new(),
             resources: Resources::ZERO,
-            host: None,
-            shape: None,
-            phase: Phase::Busy,
-            until: None,
-            attempts: Vec::new(),
-            succeeded: None,
-            is_committed: false,
-            check: CommitCheck::default(),
-            takes_window: false,
-            next: None,
-            room: None,
+            ..Self::default()
         }
     }
 
@@ -199,8 +189,9 @@ impl Broker {
         (worker.phase, worker.until) = (phase, Some(until));
         let before = std::mem::replace(&mut worker.room, room);
         if let Some(role) = self.roles.get_mut(self.settings.role_of(&worker.owner)) {
-            role.agents
-                .change_room(&worker.agent, &worker.resources, before, room);
+            if let Some(agent) = role.agents.get_mut(&worker.agent) {
+                agent.change_room(&worker.resources, before, room);
+            }
             role.room_changed(&worker.agent);
         }
         self.workers.wake_at(until);

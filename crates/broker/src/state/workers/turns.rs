@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use meson_core::ids::{RunId, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
 use meson_core::run::TaskPlacement;
 use meson_core::units::{Duration, Timestamp};
@@ -15,6 +15,7 @@ use meson_core::units::{Duration, Timestamp};
 use super::{IDLE, Phase};
 use crate::state::gang::placed;
 use crate::state::queue::QueuedRequest;
+use crate::state::step::{Step, step_of};
 use crate::state::task::{Stage, TrackedTask};
 use crate::state::{Broker, Output};
 
@@ -38,7 +39,7 @@ pub(super) struct Turn {
 
 /// The number of successes of each step, and a moving average of their microseconds.
 #[derive(Debug, Default)]
-pub(super) struct Durations(BTreeMap<(RunId, String), (u64, u64)>);
+pub(super) struct Durations(BTreeMap<Step, (u64, u64)>);
 
 impl Durations {
     pub(super) fn add(&mut self, task: &TaskId, micros: u64) {
@@ -47,14 +48,14 @@ impl Durations {
         }
         // One long attempt must not hide many short ones.
         let micros = micros.min(2 * WINDOW_MICROS);
-        let step = self.0.entry((task.run.clone(), task.step.clone()));
+        let step = self.0.entry(step_of(task));
         let (count, average) = step.or_insert((0, micros));
         (*count, *average) = (*count + 1, (*average * 7 + micros) / 8);
     }
 
     /// Returns how many attempts of the task's step a worker may have.
     fn window(&self, task: &TaskId) -> usize {
-        let step = self.0.get(&(task.run.clone(), task.step.clone()));
+        let step = self.0.get(&step_of(task));
         let (count, average) = step.copied().unwrap_or_default();
         let size = (WINDOW_MICROS / average.max(1)).min(count / SUCCESSES_PER_ATTEMPT);
         size.min(MAX_WINDOW) as usize
@@ -153,7 +154,7 @@ impl Broker {
         heir.resources = std::mem::replace(&mut known.resources, Resources::ZERO);
         heir.owner.clone_from(&known.owner);
         let role = self.roles.get_mut(self.settings.role_of(&known.owner))?;
-        role.queue.pass_holding(task, last);
+        role.queue.ledger.pass(task, last);
         Some(())
     }
 
