@@ -2,17 +2,15 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
-use meson_protocol::api::SetAlias;
+use meson_protocol::api::{AliasSet, SetAlias};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::access::{Caller, Sight};
-use crate::error::Refusal;
+use crate::error::Response;
 use crate::options::ApiOptions;
 use crate::runs::empty;
 use crate::whose::OwnerQuery;
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn list(Sight { engine, .. }: Sight) -> Response {
     Ok(HttpResponse::Ok().json(engine.aliases().await?))
@@ -23,6 +21,9 @@ pub(crate) async fn list(Sight { engine, .. }: Sight) -> Response {
 pub(crate) struct DigestQuery {
     /// The content that the version must have. It can be an earlier version of the alias, whose id has other content now.
     digest: Option<String>,
+    /// This is a step back in the history. The next one then leads to the version before this one.
+    #[serde(default)]
+    back: bool,
 }
 
 pub(crate) async fn set(
@@ -34,11 +35,12 @@ pub(crate) async fn set(
 ) -> Response {
     let owner = caller.chosen_owner(body.owner.as_ref())?;
     let by = caller.token_name().unwrap_or_default();
-    state
+    let content = (query.digest.as_deref(), query.back);
+    let id = state
         .engine
-        .set_alias(&alias, owner, Some(&body.id), query.digest.as_deref(), by)
+        .set_alias(&alias, owner, &body.id, content, by)
         .await?;
-    empty()
+    Ok(HttpResponse::Ok().json(AliasSet { id }))
 }
 
 pub(crate) async fn delete(
@@ -48,9 +50,6 @@ pub(crate) async fn delete(
     query: Query<OwnerQuery>,
 ) -> Response {
     let owner = caller.chosen_owner(query.owner.as_ref())?;
-    state
-        .engine
-        .set_alias(&alias, owner, None, None, "")
-        .await?;
+    state.engine.delete_alias(&alias, owner).await?;
     empty()
 }

@@ -16,7 +16,7 @@ use utoipa::IntoParams;
 
 use crate::access::{Caller, Place, Sight};
 use crate::content::to_user;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::logs::task_id;
 use crate::options::ApiOptions;
 use crate::runs::coverage;
@@ -37,10 +37,7 @@ pub(crate) struct ListQuery {
     partial: bool,
 }
 
-pub(crate) async fn list(
-    Sight { engine, .. }: Sight,
-    query: Query<ListQuery>,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn list(Sight { engine, .. }: Sight, query: Query<ListQuery>) -> Response {
     let (name, limit) = (query.name.as_deref(), query.limit.unwrap_or(100));
     let read = async |after: Option<&str>, limit| {
         engine
@@ -103,8 +100,18 @@ pub(crate) async fn show(
     caller: Caller,
     path: Path<(String, String)>,
     query: Query<OwnerQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     Ok(HttpResponse::Ok().json(find(&sight, &caller, path.into_inner(), &query).await?))
+}
+
+pub(crate) async fn record(
+    sight: Sight,
+    caller: Caller,
+    path: Path<(String, String)>,
+    query: Query<OwnerQuery>,
+) -> Response {
+    let found = find(&sight, &caller, path.into_inner(), &query).await?;
+    Ok(HttpResponse::Ok().json(sight.engine.version_facts(&found).await?))
 }
 
 pub(crate) async fn delete(
@@ -112,7 +119,7 @@ pub(crate) async fn delete(
     caller: Caller,
     path: Path<(String, String)>,
     query: Query<OwnerQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let (name, id) = path.into_inner();
     let found = find(&sight, &caller, (name.clone(), id.clone()), &query).await?;
     query.check_change(&caller, &format!("artifact {name} {id}"), &found.owner)?;
@@ -126,7 +133,7 @@ pub(crate) async fn register(
     caller: Caller,
     path: Path<(String, String)>,
     body: Json<RegisterArtifact>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let ((name, id), digest) = (path.into_inner(), parse_digest(&body.digest)?);
     let owner = caller.chosen_owner(body.owner.as_ref())?;
     let found = locate(&state, &sight, &digest, &owner).await?;
@@ -183,7 +190,7 @@ pub(crate) async fn content(
     path: Path<(String, String)>,
     query: Query<ContentQuery>,
     request: HttpRequest,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let whose = OwnerQuery {
         owner: query.owner.clone(),
     };
@@ -221,7 +228,7 @@ pub(crate) async fn file(
     sight: Sight,
     digest: Path<String>,
     request: HttpRequest,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let digest = parse_digest(&digest)?;
     let found = locate(&state, &sight, &digest, &Owner::default()).await?;
     to_user(&found, None, &request).await

@@ -17,7 +17,7 @@ use utoipa::IntoParams;
 
 use crate::access::{Access, Caller, Sight, TASK_HEADER};
 use crate::destination::Destination;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::limits::{self, MAX_BUNDLE_BYTES};
 use crate::options::ApiOptions;
 use crate::projects;
@@ -29,6 +29,8 @@ pub(crate) struct BundleQuery {
     workflow: Option<String>,
     /// A run that has the bundle, instead of `workflow`.
     run: Option<String>,
+    /// A version whose record has the bundle, instead of `workflow`: the name of the artifact, a slash, and the id.
+    version: Option<String>,
 }
 
 /// Stores a bundle in the shards, or a confined one in the store of its region.
@@ -39,7 +41,7 @@ pub(crate) async fn put(
     digest: Path<String>,
     destination: Query<Destination>,
     body: Payload,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let bytes = read(body, MAX_BUNDLE_BYTES, "a bundle").await?;
     let (owner, place) = destination.resolve(&state, &caller, &sight).await?;
     let index = projects::index_in(&bytes)?;
@@ -79,7 +81,7 @@ pub(crate) async fn missing(
     digest: Path<String>,
     destination: Query<Destination>,
     body: Payload,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let bytes = read(body, MAX_BUNDLE_BYTES, "a bundle").await?;
     let (owner, place) = destination.resolve(&state, &caller, &sight).await?;
     verify(&bytes, &digest)?;
@@ -96,9 +98,11 @@ pub(crate) async fn get(
     digest: Path<String>,
     query: Query<BundleQuery>,
     request: HttpRequest,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     caller.check_bundle(&digest)?;
-    if !is_of_run(&sight, &digest, query.run.as_deref()).await? {
+    if !is_of_run(&sight, &digest, query.run.as_deref()).await?
+        && !is_of_version(&sight, &digest, query.version.as_deref()).await?
+    {
         check_access(&state, &caller, &sight, &digest, query.workflow.as_deref()).await?;
     }
     let mut of_project = None;
@@ -184,6 +188,25 @@ async fn is_of_run(sight: &Sight, digest: &str, run: Option<&str>) -> Result<boo
     };
     sight.check_run(&run).await?;
     Ok(sight.engine.run(&run).await?.run.bundle.as_deref() == Some(digest))
+}
+
+async fn is_of_version(
+    sight: &Sight,
+    digest: &str,
+    version: Option<&str>,
+) -> Result<bool, Refusal> {
+    let Some((name, id)) = version.and_then(|it| it.split_once('/')) else {
+        return Ok(false);
+    };
+    let mut found = sight.engine.artifacts_with(name, id).await?;
+    found.extend(sight.engine.aliased(&format!("{name}{id}")).await?);
+    for artifact in found.iter().filter(|it| sight.engine.shows(&it.owner)) {
+        let record = sight.engine.version_facts(artifact).await?.record;
+        if record.is_some_and(|it| it.bundle.as_deref() == Some(digest)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn is_used(sight: &Sight, digest: &str, workflow: Option<&str>) -> Result<bool, Refusal> {

@@ -11,7 +11,7 @@ use meson_protocol::api::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::ApiOptions;
 use crate::runs::empty;
 
@@ -33,14 +33,11 @@ pub(crate) struct ReplicasQuery {
     digest: bool,
 }
 
-pub(crate) async fn replicas(
-    state: Data<ApiOptions>,
-    query: Query<ReplicasQuery>,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn replicas(state: Data<ApiOptions>, query: Query<ReplicasQuery>) -> Response {
     Ok(HttpResponse::Ok().json(state.engine.replicas(query.digest).await?))
 }
 
-pub(crate) async fn settings(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn settings(state: Data<ApiOptions>) -> Response {
     Ok(HttpResponse::Ok().json(state.engine.settings().await?))
 }
 
@@ -48,7 +45,7 @@ pub(crate) async fn verify(state: Data<ApiOptions>) -> HttpResponse {
     HttpResponse::Ok().json(state.engine.verify().await)
 }
 
-pub(crate) async fn shape(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn shape(state: Data<ApiOptions>) -> Response {
     Ok(HttpResponse::Ok().json(state.engine.shape().await?))
 }
 
@@ -56,17 +53,17 @@ pub(crate) async fn reshape(
     state: Data<ApiOptions>,
     query: Query<ReshapeOptions>,
     body: Json<ClusterShape>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let plan = state.engine.reshape(body.into_inner(), *query);
     Ok(HttpResponse::Ok().json(plan.await?))
 }
 
-pub(crate) async fn cancel_reshape(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn cancel_reshape(state: Data<ApiOptions>) -> Response {
     state.engine.cancel_reshape().await?;
     empty()
 }
 
-pub(crate) async fn upgrade(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn upgrade(state: Data<ApiOptions>) -> Response {
     let version = state.engine.upgrade().await?.0;
     Ok(HttpResponse::Ok().json(UpgradedCluster { version }))
 }
@@ -75,7 +72,7 @@ pub(crate) async fn transfer(
     state: Data<ApiOptions>,
     shard: Path<u16>,
     body: Json<TransferShard>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let to = NodeId::new(body.to);
     state.engine.transfer(shard.into_inner(), to).await?;
     empty()
@@ -85,7 +82,7 @@ pub(crate) async fn drain(
     state: Data<ApiOptions>,
     node: Path<u64>,
     body: Json<DrainNode>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let node = NodeId::new(node.into_inner());
     state.engine.drain(node, body.on).await?;
     empty()
@@ -95,7 +92,7 @@ pub(crate) async fn join(
     state: Data<ApiOptions>,
     node: Path<u64>,
     body: Json<JoinNode>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let JoinNode {
         addr,
         http,
@@ -120,10 +117,7 @@ pub(crate) async fn join(
     empty()
 }
 
-pub(crate) async fn remove(
-    state: Data<ApiOptions>,
-    node: Path<u64>,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn remove(state: Data<ApiOptions>, node: Path<u64>) -> Response {
     state.engine.remove(NodeId::new(node.into_inner())).await?;
     empty()
 }
@@ -161,10 +155,7 @@ pub(crate) struct ReadyQuery {
 
 /// Returns the same status as [`health`], without the problems: they name other nodes, and this route needs
 /// no token.
-pub(crate) async fn ready(
-    state: Data<ApiOptions>,
-    query: Query<ReadyQuery>,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn ready(state: Data<ApiOptions>, query: Query<ReadyQuery>) -> Response {
     if !(state.engine.health().ready || (query.local && state.engine.serves_its_region())) {
         return Err(not_ready());
     }
@@ -186,7 +177,7 @@ pub(crate) async fn backup(
     state: Data<ApiOptions>,
     shard: Path<u16>,
     query: Query<BackupQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let copy = state
         .engine
         .backup(shard.into_inner(), &query.part, query.unconfirmed)

@@ -10,7 +10,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use meson_artifacts::{Error, FileEntry, Located};
 
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 
 /// The names in the error for a missing file.
 const SHOWN_FILES: usize = 10;
@@ -80,7 +80,7 @@ pub(crate) async fn send(
     mut response: HttpResponseBuilder,
     bytes: u64,
     mut content: BoxStream<'static, Result<Bytes, Error>>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let first = content
         .try_next()
         .await
@@ -103,7 +103,7 @@ pub(crate) async fn to_user(
     found: &Located,
     path: Option<&str>,
     request: &HttpRequest,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let part = match path {
         Some(path) => part_with(found, path).await?,
         None => 0..found.bytes,

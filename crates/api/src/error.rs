@@ -35,8 +35,12 @@ impl ApiError {
     }
 }
 
+/// The result of a handler.
+pub(crate) type Response = Result<HttpResponse, Refusal>;
+
 /// An error response. All have the JSON form of [`ErrorBody`].
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .detail.message)]
 pub(crate) struct Refusal {
     status: StatusCode,
     detail: Box<ErrorDetail>,
@@ -104,12 +108,6 @@ impl Refusal {
             format!("cannot {action}: {error}"),
             "try again; if the error persists, check the object store",
         )
-    }
-}
-
-impl std::fmt::Display for Refusal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.detail.message)
     }
 }
 

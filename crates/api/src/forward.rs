@@ -12,7 +12,7 @@ use meson_engine::Engine;
 use meson_protocol::api::FORWARDED_HEADER;
 use reqwest::{Body, Certificate, Client, redirect::Policy};
 
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 
 /// These routes describe this node, or need no store.
 const OWN: [&str; 4] = ["/v1/cluster", "/v1/stream", "/v1/session", "/v1/sign-on"];
@@ -68,7 +68,7 @@ impl Forwarder {
         (node, url): (NodeId, String),
         request: &HttpRequest,
         payload: Payload,
-    ) -> Result<HttpResponse, Refusal> {
+    ) -> Response {
         // With 502, clients know that the request may have had an effect.
         let failed = |status, cause: &dyn std::fmt::Display| {
             let message = format!(

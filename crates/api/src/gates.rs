@@ -7,11 +7,9 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::access::{Caller, Sight};
-use crate::error::Refusal;
+use crate::error::Response;
 use crate::options::ApiOptions;
 use crate::runs::{check_owner, coverage, empty};
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn signal(
     state: Data<ApiOptions>,
@@ -21,7 +19,7 @@ pub(crate) async fn signal(
 ) -> Response {
     let by = caller.token_name().unwrap_or_default();
     let mut request = body.into_inner();
-    request.owner = Some(caller.owner(request.owner)?);
+    request.owner = Some(caller.chosen_owner(request.owner.as_ref())?);
     let sent = state.engine.send_signal(&name, by, request).await?;
     Ok(HttpResponse::Ok().json(sent))
 }

@@ -16,7 +16,7 @@ use utoipa::IntoParams;
 
 use crate::access::{Caller, Place, Sight};
 use crate::content::{partial, requested_range, send, unreadable};
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::logs::task_id;
 use crate::options::ApiOptions;
 use crate::projects;
@@ -102,7 +102,7 @@ pub(crate) async fn read(
     request: HttpRequest,
     path: Path<(String, String)>,
     query: Query<InputQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let found = locate(&state, (caller, &place), &sight, &path, &query.grant).await?;
     let mut blob = found.blob.clone();
     let range = requested_range(&request, blob.bytes)?.unwrap_or(0..blob.bytes);
@@ -142,7 +142,7 @@ pub(crate) async fn pieces(
     sight: Sight,
     path: Path<(String, String)>,
     query: Query<GrantQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let found = locate(&state, (caller, &place), &sight, &path, &query.grant)
         .await?
         .blob;
@@ -160,7 +160,7 @@ pub(crate) async fn check(
     sight: Sight,
     path: Path<(String, String)>,
     query: Query<GrantQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let mut found = locate(&state, (caller, &place), &sight, &path, &query.grant).await?;
     if query.grant.parse::<Digest>().is_ok() {
         // An upload skips a stored chunk, so a damaged one must be moved away like a piece.

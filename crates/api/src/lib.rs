@@ -55,7 +55,6 @@ mod requests;
 mod routes;
 mod run_names;
 mod runs;
-mod scores;
 mod secrets;
 mod server;
 mod sign_in;

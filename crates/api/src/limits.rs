@@ -23,7 +23,7 @@ use meson_engine::EngineError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 
 /// Maximum size of a JSON request body.
 pub(crate) const MAX_JSON_BYTES: usize = 4 << 20;
@@ -132,7 +132,7 @@ impl Bodies {
     pub(crate) async fn respond(
         &self,
         load: impl Future<Output = Result<Bytes, EngineError>>,
-    ) -> Result<HttpResponse, Refusal> {
+    ) -> Response {
         let most = u32::try_from(MAX_BUNDLE_BYTES).unwrap_or(u32::MAX);
         let memory = Arc::clone(&self.responses).acquire_many_owned(most);
         let Ok(Ok(mut memory)) = timeout(PAUSE_TIMEOUT, memory).await else {

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use tokio::time::{Duration, Instant};
 use utoipa::IntoParams;
 
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::limits::MAX_LOG_BYTES;
 use crate::logs::{chunk, key};
 use crate::options::ApiOptions;
@@ -100,7 +100,7 @@ pub(crate) async fn search(
     state: Data<ApiOptions>,
     path: Path<(String, String)>,
     query: Query<SearchQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let key = key(&path.0, &path.1)?;
     let mut scanner = Scanner {
         pattern: query.pattern()?,

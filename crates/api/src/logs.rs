@@ -14,7 +14,7 @@ use utoipa::IntoParams;
 
 use crate::access::Place;
 use crate::bundles::read as read_body;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::limits::MAX_LOG_BYTES;
 use crate::options::ApiOptions;
 use crate::runs::run_id;
@@ -68,7 +68,7 @@ pub(crate) async fn append(
     path: Path<(String, String)>,
     query: Query<AppendQuery>,
     body: Payload,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let key = key(&path.0, &path.1)?;
     let bytes = read_body(body, MAX_LOG_BYTES, "a part of a log").await?;
     let logs = place.logs(&key.run).await?;
@@ -86,7 +86,7 @@ pub(crate) async fn read(
     state: Data<ApiOptions>,
     path: Path<(String, String)>,
     query: Query<OffsetQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let key = key(&path.0, &path.1)?;
     let limit = query.limit.unwrap_or(MAX_LOG_BYTES).min(MAX_LOG_BYTES);
     let chunk = chunk(&state, &key, query.offset, limit).await?;
@@ -136,10 +136,7 @@ pub(crate) async fn searched<T>(
     result.map_err(|error| Refusal::store(action, &error))
 }
 
-pub(crate) async fn list(
-    state: Data<ApiOptions>,
-    run: Path<String>,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn list(state: Data<ApiOptions>, run: Path<String>) -> Response {
     let run = run_id(&run)?;
     let logs = state.stores.logs_of_run(run.as_str()).await;
     listed(
@@ -151,10 +148,7 @@ pub(crate) async fn list(
     .await
 }
 
-pub(crate) async fn list_of_task(
-    state: Data<ApiOptions>,
-    task: Path<String>,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn list_of_task(state: Data<ApiOptions>, task: Path<String>) -> Response {
     let (key, task) = (key(&task, "stdout")?, task_id(&task)?);
     let stores = &state.stores;
     let logs = if stores.are_several() && state.engine.is_writing_logs(&task).await {
@@ -180,7 +174,7 @@ async fn listed(
     run: &RunId,
     logs: Result<Vec<LogInfo>, Error>,
     mut lost: Vec<(TaskId, String)>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let views = async { views(&state.stores, run, &logs?).await };
     let mut views = views
         .await

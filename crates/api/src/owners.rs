@@ -7,11 +7,9 @@ use meson_engine::OwnerChange;
 use meson_protocol::api::{OwnerSettingsView, SetOwner};
 
 use crate::access::{Caller, Sight, forbidden};
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::{ApiOptions, Separation};
 use crate::runs::empty;
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn list(Sight { engine, .. }: Sight) -> Response {
     let (mut all, mut confined) = (engine.owners().await?.0, engine.confined_owners());

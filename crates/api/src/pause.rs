@@ -1,15 +1,12 @@
 //! Pauses runs, and skips steps.
 
-use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path};
 use meson_protocol::api::{PauseRun, SkipStep};
 
 use crate::access::Caller;
-use crate::error::Refusal;
+use crate::error::Response;
 use crate::options::ApiOptions;
 use crate::runs::{check_owner, empty};
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn pause(
     state: Data<ApiOptions>,

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::access::Place;
 use crate::content::{send, unreadable};
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::ApiOptions;
 
 /// The client needs the rest of its time limit to send the project without the store.
@@ -102,11 +102,7 @@ pub(crate) async fn find(state: &ApiOptions, bundle: &[u8]) -> Result<Found, Ref
 }
 
 /// Sends all files of a project as one tar file.
-pub(crate) async fn to_user(
-    state: &ApiOptions,
-    bundle: &[u8],
-    index: &Index,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn to_user(state: &ApiOptions, bundle: &[u8], index: &Index) -> Response {
     let chunks = read_chunks(find(state, bundle).await?.blob.store, index.chunks());
     let tar = chunks.chain(futures::stream::iter([Ok(Bytes::from_static(&END))]));
     send(
@@ -125,12 +121,7 @@ pub(crate) async fn chunk(
     bundle: Digest,
     digest: Digest,
 ) -> Result<Found, Refusal> {
-    let key = if owner.is_default() {
-        String::new()
-    } else {
-        owner.key()
-    };
-    let area = Area::name(&key, &place.residency);
+    let area = Area::name(&owner.area_key(), &place.residency);
     let found = Box::pin(state.stores.project(&place.store, &area, &bundle)).await;
     let chunk = found
         .map_err(|error| unreadable(&error))?

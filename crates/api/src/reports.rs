@@ -7,11 +7,9 @@ use meson_protocol::report::{MAIN, MAX_FILE_BYTES, MAX_FILES, media_type};
 
 use crate::access::Place;
 use crate::bundles::read as read_body;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::logs::{key, searched, task_id};
 use crate::options::ApiOptions;
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn put(
     state: Data<ApiOptions>,

@@ -23,12 +23,12 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::access::{AUTHORITY_ROUTE, Permission, Reads, URLS_ROUTE, WORKER_ROUTE, authorize};
 use crate::destination::Destination;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
     aliases, artifacts, bundles, cluster, gates, inputs, interface, log_search, logs, openapi,
-    owners, pause, pools, reports, run_names, runs, scores, secrets, sign_in, sign_on, slots,
-    stacks, store, stream, sweeps, tasks, tokens, training, uploads, whose, workflows,
+    owners, pause, pools, reports, run_names, runs, secrets, sign_in, sign_on, slots, stacks,
+    store, stream, sweeps, tasks, tokens, training, uploads, whose, workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -69,10 +69,10 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/run-id", VIEWER, NO_OWNER, "Get an unused run id, so that a submission can be repeated safely", to(runs::draw_id)).query::<DrawRunId>().returns::<RunAccepted>(),
         get("/v1/runs/{run}", VIEWER, OF_RUN, "Show a run with its steps", to(runs::show)).returns::<RunDetail>(),
         delete("/v1/runs/{run}", AUTHOR, OF_RUN, "Delete a finished run with its history and logs", to(runs::delete)).returns::<Empty>(),
-        get("/v1/runs/{run}/definition", VIEWER, OF_RUN, "Get the workflow definition of a run", to(runs::definition)).returns::<Definition>(),
+        get("/v1/runs/{run}/definition", VIEWER, OF_RUN, "Get the workflow definition of a run", to(runs::definition)).query::<runs::FormatQuery>().returns::<Definition>(),
         post("/v1/runs/{run}/cancel", AUTHOR, OF_RUN, "Cancel a run and kill its tasks", to(runs::cancel)).takes::<CancelRun>().returns::<Empty>(),
         post("/v1/runs/{run}/retry", AUTHOR, OF_RUN, "Retry a finished run, or resume a stuck one", to(runs::retry)).takes::<RetryRun>().returns::<RunRetried>().also(&[429, 507]),
-        post("/v1/runs/{run}/again", AUTHOR, OF_RUN, "Start a new run with the code of this one", to(runs::again)).takes::<RepeatRun>().creates::<RunAccepted>().also(&[429, 503]),
+        post("/v1/runs/{run}/again", AUTHOR, OF_RUN, "Repeat a run with its own code", to(runs::again)).takes::<StartRun>().creates::<RunAccepted>().also(&[429, 503]),
         post("/v1/runs/{run}/verdicts", AUTHOR, OF_RUN, "List what a retry or a new run would reuse, and start neither", to(runs::verdicts)).takes::<AskVerdicts>().returns::<Verdicts>(),
         post("/v1/runs/{run}/pause", AUTHOR, OF_RUN, "Pause a run: running steps continue, and no others start", to(pause::pause)).takes::<PauseRun>().returns::<Empty>(),
         post("/v1/runs/{run}/resume", AUTHOR, OF_RUN, "End the pause of a run", to(pause::resume)).returns::<Empty>(),
@@ -84,7 +84,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/runs/{run}/logs", VIEWER, OF_RUN, "List the logs of a run", to(logs::list)).lists::<LogView>(),
         get("/v1/runs/{run}/curves", VIEWER, OF_RUN, "Get the metrics of steps over time, as points for charts", to(training::curves)).query::<training::CurvesQuery>().returns::<RunCurves>(),
         get("/v1/runs/{run}/cost", VIEWER, OF_RUN, "Show what a run has reserved and left unused, with its price", to(training::cost)).returns::<RunCost>(),
-        get("/v1/runs/{run}/scores", VIEWER, OF_RUN, "Get the settings of a run, and the last, lowest and highest value of its metrics", to(scores::show)).query::<scores::ScoresQuery>().returns::<RunScores>(),
+        get("/v1/runs/{run}/scores", VIEWER, OF_RUN, "Get the settings of a run, and the last, lowest and highest value of its metrics", to(training::scores)).query::<training::ScoresQuery>().returns::<RunScores>(),
         get("/v1/runs/{run}/explain", VIEWER, OF_RUN, "Explain why unfinished steps are not running", to(runs::explain_run)).returns::<RunExplanation>(),
         get("/v1/runs/{run}/steps/{step}/iterations", VIEWER, OF_RUN, "List the iterations of a step in a loop, or find some with `where`", to(sweeps::iterations)).query::<sweeps::IterationsQuery>().returns::<IterationPage>(),
         get("/v1/runs/{run}/steps/{step}/states", VIEWER, OF_RUN, "Get the states of all iterations of a step, one byte each", to(runs::states)).query::<runs::StatesQuery>().returns_media(BYTES),
@@ -97,13 +97,15 @@ pub(crate) fn table() -> Vec<Endpoint> {
         put("/v1/workflows/{workflow}", AUTHOR, FILTERED, "Register a version of a workflow, and make it the current one", to(workflows::deploy)).takes::<DeployWorkflow>().returns::<WorkflowDeployed>().also(&[507]),
         delete("/v1/workflows/{workflow}", AUTHOR, OF_WORKFLOW, "Delete a workflow with its versions and its schedule; its runs are kept", to(workflows::delete)).returns::<Empty>(),
         get("/v1/workflows/{workflow}/versions", VIEWER, OF_WORKFLOW, "List the versions of a workflow, newest first", to(workflows::versions)).lists::<VersionView>(),
-        get("/v1/workflows/{workflow}/versions/{version}", VIEWER, OF_WORKFLOW, "Show a version with its definition", to(workflows::version)).returns::<VersionDetail>(),
+        get("/v1/workflows/{workflow}/versions/{version}", VIEWER, OF_WORKFLOW, "Show a version with its definition", to(workflows::version)).query::<runs::FormatQuery>().returns::<VersionDetail>(),
         post("/v1/workflows/{workflow}/runs", AUTHOR, OF_WORKFLOW, "Start a run of a registered workflow", to(workflows::start)).takes::<StartRun>().creates::<RunAccepted>().also(&[429, 507]),
         post("/v1/workflows/{workflow}/pause", AUTHOR, OF_WORKFLOW, "Stop a workflow from starting runs by itself", to(workflows::pause)).takes::<PauseWorkflow>().returns::<Empty>(),
         post("/v1/workflows/{workflow}/resume", AUTHOR, OF_WORKFLOW, "End the pause of a workflow", to(workflows::resume)).returns::<Empty>(),
         get("/v1/workflows/{workflow}/schedule", VIEWER, OF_WORKFLOW, "List the next times of the schedule", to(workflows::schedule)).query::<workflows::TimesQuery>().returns::<ScheduleTimes>(),
+        get("/v1/workflows/{workflow}/days", VIEWER, OF_WORKFLOW, "List the past times of the schedule with their outcomes", to(workflows::days)).query::<FindDays>().returns::<DayList>(),
+        post("/v1/workflows/{workflow}/days/check", AUTHOR, OF_WORKFLOW, "Do the same, and let agents find the days whose external data has changed", to(workflows::check_days)).query::<FindDays>().returns::<DayList>(),
         post("/v1/workflows/{workflow}/backfills", AUTHOR, OF_WORKFLOW, "Start runs for times of the schedule in the past", to(workflows::start_backfill)).takes::<StartBackfill>().returns::<BackfillStarted>(),
-        delete("/v1/workflows/{workflow}/backfills", AUTHOR, OF_WORKFLOW, "Stop all backfills of a workflow", to(workflows::stop_backfills)).returns::<Empty>(),
+        delete("/v1/workflows/{workflow}/backfills", AUTHOR, OF_WORKFLOW, "Stop one backfill of a workflow, or all", to(workflows::stop_backfills)).query::<workflows::StopQuery>().returns::<Empty>(),
         get("/v1/workflows/{workflow}/profile", VIEWER, FILTERED, "Show requested and used resources of a workflow's steps", to(runs::profile)).query::<whose::OwnerQuery>().returns::<WorkflowProfile>(),
         post("/v1/signals/{name}", AUTHOR, NO_OWNER, "Send a signal to waiting steps and triggers", to(gates::signal)).takes::<SendSignal>().returns::<SignalSent>(),
         get("/v1/approvals", VIEWER, FILTERED, "List the steps that wait for a decision", to(gates::approvals)).query::<gates::ApprovalsQuery>().returns::<Page<ApprovalView>>(),
@@ -122,6 +124,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         streamed(put("/v1/tasks/{task}/outputs/{digest}/pieces", TASK, FILTERED, "Store the list of pieces of an output", to(uploads::output_list))).takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
         post("/v1/tasks/{task}/training", TASK, FILTERED, "Commit a checkpoint or the score of a trial", to(training::save)).takes::<SaveTraining>().returns::<TrainingState>(),
         post("/v1/tasks/{task}/calls", TASK, NO_OWNER, "Call a step from a dynamic workflow, and read the results of its calls", to(tasks::call_steps)).takes_media(BYTES).returns_media(BYTES).also(&[409, 422]),
+        post("/v1/tasks/{task}/results", TASK, NO_OWNER, "Read a page of the results of a loop that a step gets", to(tasks::results)).takes_media(BYTES).returns_media(BYTES).also(&[422]),
         put("/v1/tasks/{task}/curves", TASK, NO_OWNER, "Store the summary of an attempt's metrics", to(training::put_summary)).takes_media(BYTES).returns_nothing(204),
         post("/v1/tasks/{task}/heartbeat", TASK, NO_OWNER, "Report the silence or the stacks of a running task", to(stacks::heartbeat)).takes::<Heartbeat>().returns::<Instruction>(),
         post("/v1/tasks/{task}/messages", TASK, NO_OWNER, "Report progress or used resources of a running task", to(tasks::message)).takes_media(BYTES).returns_nothing(204),
@@ -145,9 +148,10 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/artifacts/{name}/{id}", VIEWER, FILTERED, "Show an artifact; the id can be an alias like `@champion`", to(artifacts::show)).query::<whose::OwnerQuery>().returns::<ArtifactView>(),
         put("/v1/artifacts/{name}/{id}", AUTHOR, FILTERED, "Register a stored file as an artifact", to(artifacts::register)).takes::<RegisterArtifact>().returns::<ArtifactView>(),
         delete("/v1/artifacts/{name}/{id}", OPERATOR, FILTERED, "Delete an artifact; runs and aliases keep its content", to(artifacts::delete)).query::<whose::OwnerQuery>().returns::<Empty>(),
+        get("/v1/artifacts/{name}/{id}/record", VIEWER, FILTERED, "Show the time, parameters, scores, data, code and approvals that have made a version", to(artifacts::record)).query::<whose::OwnerQuery>().returns::<VersionFacts>(),
         get("/v1/artifacts/{name}/{id}/content", VIEWER, FILTERED, "Download an artifact; with the header `Range`, a part of it with status 206", to(artifacts::content)).query::<artifacts::ContentQuery>().returns_media(BYTES).also(&[409, 410]),
         get("/v1/aliases", VIEWER, FILTERED, "List the aliases of artifacts, with their histories", to(aliases::list)).lists::<AliasView>(),
-        put("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Let an alias like `model@champion` name a version of its artifact", to(aliases::set)).query::<aliases::DigestQuery>().takes::<SetAlias>().returns::<Empty>(),
+        put("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Let an alias like `model@champion` name a version of its artifact", to(aliases::set)).query::<aliases::DigestQuery>().takes::<SetAlias>().returns::<AliasSet>(),
         delete("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Delete an alias with its history", to(aliases::delete)).query::<whose::OwnerQuery>().returns::<Empty>(),
         get("/v1/files/{digest}", VIEWER, FILTERED, "Download a file that an output of a step refers to", to(artifacts::file)).returns_media(BYTES).also(&[409, 410]),
         post("/v1/files/{digest}", AUTHOR, FILTERED, "Ask whether a piece of a file needs an upload", to(uploads::argument_target)).query::<uploads::ArgumentQuery>().query::<Destination>().returns::<UploadPlace>(),
@@ -381,7 +385,7 @@ fn wrong_method(request: &HttpRequest, allowed: &str) -> HttpResponse {
 }
 
 /// Answers requests to all other paths: with a file or page of the web interface, or an error.
-async fn other(request: HttpRequest) -> Result<HttpResponse, Refusal> {
+async fn other(request: HttpRequest) -> Response {
     interface::find(&request).ok_or_else(|| {
         Refusal::new(
             StatusCode::NOT_FOUND,

@@ -7,14 +7,10 @@ use meson_protocol::api::{ArtifactView, FindRun, FoundRun};
 
 use crate::access::{Caller, Sight};
 use crate::artifacts;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::whose::OwnerQuery;
 
-pub(crate) async fn find(
-    sight: Sight,
-    caller: Caller,
-    query: Query<FindRun>,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn find(sight: Sight, caller: Caller, query: Query<FindRun>) -> Response {
     let default = [Owner::default()];
     // Without tokens, each user can act as each owner.
     let owners = match &caller {

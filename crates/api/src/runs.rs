@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
-use meson_core::definition::Definition;
+use meson_core::definition::{Definition, FORMAT, FORMAT_1};
 use meson_core::ids::RunId;
 use meson_engine::{Coverage, RunFilter, Submitter};
 use meson_protocol::api::{
-    AskVerdicts, CancelRun, DrawRunId, RepeatRun, RetryRun, RunAccepted, RunRetried, SubmitRun,
+    AskVerdicts, CancelRun, DrawRunId, RetryRun, RunAccepted, RunRetried, StartRun, SubmitRun,
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -16,11 +16,9 @@ use utoipa::IntoParams;
 use crate::access::audit::Created;
 use crate::access::{Caller, Sight};
 use crate::bundles;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::ApiOptions;
 use crate::whose::OwnerQuery;
-
-type Response = Result<HttpResponse, Refusal>;
 
 /// Number of items in a page without `limit`.
 pub(crate) const DEFAULT_LIMIT: usize = 50;
@@ -49,25 +47,18 @@ pub(crate) async fn again(
     caller: Caller,
     sight: Sight,
     run: Path<String>,
-    body: Json<RepeatRun>,
+    body: Json<StartRun>,
 ) -> Response {
     let id = check_owner(&state, &caller, &run).await?;
-    let (earlier, RepeatRun { params, force }) =
-        (state.engine.run(&id).await?.run, body.into_inner());
     let definition = Definition {
-        owner: earlier.owner,
+        owner: state.engine.summary(&id).await?.owner,
         ..Definition::clone(&*state.engine.definition(&id).await?)
     };
     let submitter = caller.submitter(&definition)?;
-    let request = SubmitRun {
-        params,
-        force,
-        bundle: earlier.bundle,
-        tags: earlier.tags,
-        variables_of: Some(id),
-        ..SubmitRun::new(definition)
-    };
-    let accepted = state.engine.submit_for(request, submitter).await;
+    let accepted = state
+        .engine
+        .start_with(meson_engine::Code::Own(id), body.into_inner(), submitter)
+        .await;
     Ok(accepted_response(
         &accepted.map_err(|error| sight.without_hints(error))?,
     ))
@@ -99,8 +90,16 @@ pub(crate) async fn verdicts(
     body: Json<AskVerdicts>,
 ) -> Response {
     let run = check_owner(&state, &caller, &run).await?;
-    let (engine, AskVerdicts { retry, new_run }) = (&state.engine, body.into_inner());
+    let (
+        engine,
+        AskVerdicts {
+            retry,
+            new_run,
+            start,
+        },
+    ) = (&state.engine, body.into_inner());
     let verdicts = match new_run {
+        None if let Some(start) = start => engine.verdicts_of_repeat(&run, start).await,
         None => engine.verdicts_of_retry(&run, &retry).await,
         Some(new) => {
             let submitter = admit(&state, &caller, &sight, &new).await?;
@@ -111,7 +110,7 @@ pub(crate) async fn verdicts(
 }
 
 /// Returns the response to a request that has no result.
-pub(crate) fn empty() -> Result<HttpResponse, Refusal> {
+pub(crate) fn empty() -> Response {
     Ok(HttpResponse::Ok().json(serde_json::json!({})))
 }
 
@@ -163,18 +162,12 @@ pub(crate) fn coverage(partial: bool) -> Coverage {
 
 pub(crate) async fn list(Sight { engine, .. }: Sight, query: Query<ListQuery>) -> Response {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
-    let ListQuery {
-        after,
-        workflow,
-        state: states,
-        condition,
-        partial,
-        ..
-    } = query.into_inner();
+    let query = query.into_inner();
+    let (after, partial) = (query.after, query.partial);
     let filter = RunFilter {
-        workflow,
-        state: states,
-        condition,
+        workflow: query.workflow,
+        state: query.state,
+        condition: query.condition,
     };
     let read = async |after: Option<&str>, limit| {
         engine
@@ -191,8 +184,28 @@ pub(crate) async fn show(state: Data<ApiOptions>, run: Path<String>) -> Response
     Ok(HttpResponse::Ok().json(state.engine.run(&run_id(&run)?).await?))
 }
 
-pub(crate) async fn definition(state: Data<ApiOptions>, run: Path<String>) -> Response {
-    Ok(HttpResponse::Ok().json(state.engine.definition(&run_id(&run)?).await?))
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct FormatQuery {
+    /// 2: steps have typed fields. By default, the definition has format 1, with some settings in `env`.
+    format: Option<u16>,
+}
+
+impl FormatQuery {
+    pub(crate) fn apply(&self, definition: &mut Definition) {
+        definition.set_format(self.format.unwrap_or(FORMAT_1).clamp(FORMAT_1, FORMAT));
+    }
+}
+
+pub(crate) async fn definition(
+    state: Data<ApiOptions>,
+    run: Path<String>,
+    query: Query<FormatQuery>,
+) -> Response {
+    let mut definition =
+        std::sync::Arc::unwrap_or_clone(state.engine.definition(&run_id(&run)?).await?);
+    query.apply(&mut definition);
+    Ok(HttpResponse::Ok().json(definition))
 }
 
 /// Parses the run id, and checks that the caller may change runs of its owner.

@@ -4,15 +4,13 @@
 use actix_web::HttpResponse;
 use actix_web::http::header::CACHE_CONTROL;
 use actix_web::web::{Data, Json, Path};
-use meson_core::ids::{IdError, TaskId};
 use meson_protocol::api::SetSecret;
 
 use crate::access::{Caller, Sight, forbidden};
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
+use crate::logs::task_id;
 use crate::options::ApiOptions;
 use crate::runs::empty;
-
-type Response = Result<HttpResponse, Refusal>;
 
 /// Checks that the caller may change a secret, if it exists: its owner must be one of the token.
 async fn check_owner(state: &ApiOptions, caller: &Caller, name: &str) -> Result<(), Refusal> {
@@ -37,7 +35,7 @@ pub(crate) async fn set(
     body: Json<SetSecret>,
 ) -> Response {
     let SetSecret { value, owner } = body.into_inner();
-    let owner = caller.owner(owner)?;
+    let owner = caller.chosen_owner(owner.as_ref())?;
     check_owner(&state, &caller, &name).await?;
     let by = caller.token_name().unwrap_or_default();
     state.engine.set_secret(&name, &value, &owner, by).await?;
@@ -58,9 +56,7 @@ pub(crate) async fn remove(
 
 /// Returns the secrets of an attempt. Its token was checked, but it may have ended a moment ago.
 pub(crate) async fn of_task(state: Data<ApiOptions>, task: Path<String>) -> Response {
-    let task: TaskId = task
-        .parse()
-        .map_err(|error: IdError| Refusal::bad_request(error.to_string(), ""))?;
+    let task = task_id(&task)?;
     match state.engine.task_secrets(&task).await? {
         Some(secrets) => Ok(HttpResponse::Ok()
             .insert_header((CACHE_CONTROL, "no-store"))

@@ -45,14 +45,7 @@ impl Api {
     }
 
     /// Starts the server, with HTTPS if `tls` is given. Must be called within an actix system.
-    pub fn start(
-        listener: TcpListener,
-        tls: Option<ServerConfig>,
-        options: ApiOptions,
-    ) -> Result<Self, ApiError> {
-        Self::start_with(listener, tls, None, options)
-    }
-
+    ///
     /// Also serves HTTPS on a `second` listener. Only on a loopback address, a client can count as the coordinator's own user.
     pub fn start_with(
         listener: TcpListener,

@@ -9,10 +9,8 @@ use meson_protocol::token::NamedToken;
 
 use crate::access::browser::check_page;
 use crate::access::{Access, Caller, cookie, unauthorized};
-use crate::error::Refusal;
+use crate::error::Response;
 use crate::options::ApiOptions;
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn show(caller: Caller) -> Response {
     Ok(HttpResponse::Ok().json(match &caller {

@@ -10,11 +10,9 @@ use meson_sign_on::{Admission, Providers, SignOnError};
 
 use crate::access::browser::check_page;
 use crate::access::{Access, cookie};
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::ApiOptions;
 use crate::runs::PageQuery;
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn providers(providers: Data<Providers>) -> HttpResponse {
     let names = providers.for_people().map(str::to_owned);

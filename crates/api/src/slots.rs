@@ -5,11 +5,9 @@ use actix_web::web::{Data, Json, Path, Query};
 use meson_protocol::api::SetLimit;
 
 use crate::access::Sight;
-use crate::error::Refusal;
+use crate::error::Response;
 use crate::options::ApiOptions;
 use crate::runs::{DEFAULT_LIMIT, PageQuery, empty};
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn list(Sight { engine, .. }: Sight, query: Query<PageQuery>) -> Response {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);

@@ -5,12 +5,10 @@ use actix_web::web::{Data, Json, Path};
 use meson_protocol::heartbeat::{Heartbeat, MAX_STACKS_BYTES, RequestStacks};
 
 use crate::access::Caller;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::logs::task_id;
 use crate::options::ApiOptions;
 use crate::runs::check_owner;
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn heartbeat(
     state: Data<ApiOptions>,

@@ -12,7 +12,7 @@ use actix_web::{App, HttpResponse, HttpServer};
 use rustls::ServerConfig;
 use tokio::sync::watch;
 
-use crate::error::{ApiError, Refusal};
+use crate::error::{ApiError, Refusal, Response};
 
 /// A server that answers every request with status 503 and the reason.
 pub struct Starting {
@@ -75,7 +75,7 @@ async fn health(reason: Data<watch::Receiver<String>>) -> HttpResponse {
     refusal.with_problems(problems, Vec::new())
 }
 
-async fn not_yet(reason: Data<watch::Receiver<String>>) -> Result<HttpResponse, Refusal> {
+async fn not_yet(reason: Data<watch::Receiver<String>>) -> Response {
     Err(starting(&reason))
 }
 

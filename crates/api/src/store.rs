@@ -9,12 +9,12 @@ use meson_engine::EngineError;
 use meson_protocol::api::FreeStore;
 use tokio::time::timeout;
 
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::ApiOptions;
 
 const LABEL_WITHIN: Duration = Duration::from_secs(5);
 
-pub(crate) async fn usage(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn usage(state: Data<ApiOptions>) -> Response {
     let mut usage = state.engine.store_usage().await?;
     if let Some(local) = state.local.clone() {
         usage.local = block(move || local.usage()).await.ok();
@@ -22,10 +22,7 @@ pub(crate) async fn usage(state: Data<ApiOptions>) -> Result<HttpResponse, Refus
     Ok(HttpResponse::Ok().json(usage))
 }
 
-pub(crate) async fn free(
-    state: Data<ApiOptions>,
-    body: Json<FreeStore>,
-) -> Result<HttpResponse, Refusal> {
+pub(crate) async fn free(state: Data<ApiOptions>, body: Json<FreeStore>) -> Response {
     let age = Duration::from_secs(body.older_than_s.into());
     // A file that the store shares is freed only after its other links.
     let local = free_local(&state, age).await?;

@@ -23,7 +23,7 @@ use utoipa::IntoParams;
 
 use crate::access::session::Session;
 use crate::access::{Access, Caller, Sight};
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::ApiOptions;
 use crate::runs::run_id;
 
@@ -98,7 +98,7 @@ pub(crate) async fn open(
     caller: Caller,
     sight: Sight,
     query: Query<StreamQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let mut watched = Watched {
         runs: list(&query.runs, run_id)?,
         workflows: list(&query.workflows, |name| Ok(name.to_owned()))?,

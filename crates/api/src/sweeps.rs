@@ -6,11 +6,9 @@ use meson_engine::{IterationFilter, MatrixRequest};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::error::Refusal;
+use crate::error::Response;
 use crate::options::ApiOptions;
 use crate::runs::{DEFAULT_LIMIT, StatesQuery, run_id};
-
-type Response = Result<HttpResponse, Refusal>;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -35,22 +33,16 @@ pub(crate) async fn iterations(
     query: Query<IterationsQuery>,
 ) -> Response {
     let (run, step) = path.into_inner();
-    let IterationsQuery {
-        after,
-        limit,
-        condition,
-        within,
-        count,
-    } = query.into_inner();
+    let query = query.into_inner();
     let filter = IterationFilter {
-        condition,
-        within,
-        count,
+        condition: query.condition,
+        within: query.within,
+        count: query.count,
     };
-    let limit = limit.unwrap_or(DEFAULT_LIMIT);
+    let (after, limit) = (query.after.as_deref(), query.limit.unwrap_or(DEFAULT_LIMIT));
     let page = state
         .engine
-        .find_iterations(&run_id(&run)?, &step, filter, after.as_deref(), limit)
+        .find_iterations(&run_id(&run)?, &step, filter, after, limit)
         .await?;
     Ok(HttpResponse::Ok().json(page))
 }
@@ -99,19 +91,13 @@ pub(crate) async fn matrix(
     query: Query<MatrixQuery>,
 ) -> Response {
     let (run, step) = path.into_inner();
-    let MatrixQuery {
-        x,
-        y,
-        value,
-        condition,
-        within,
-    } = query.into_inner();
+    let query = query.into_inner();
     let request = MatrixRequest {
-        x,
-        y,
-        value,
-        condition,
-        within,
+        x: query.x,
+        y: query.y,
+        value: query.value,
+        condition: query.condition,
+        within: query.within,
     };
     let run = run_id(&run)?;
     let matrix = state.engine.step_matrix(&run, &step, request).await?;

@@ -88,6 +88,19 @@ pub(crate) async fn call_steps(
     Ok(HttpResponse::Ok().content_type(BYTES).json(answer))
 }
 
+pub(crate) async fn results(
+    state: Data<ApiOptions>,
+    task: Path<String>,
+    body: Payload,
+) -> Response {
+    let task = task_id(&task)?;
+    let body = read_body(body, MAX_MESSAGE_BYTES, "a request for results").await?;
+    let request = serde_json::from_slice(&body)
+        .map_err(|error| Refusal::bad_request(error.to_string(), ""))?;
+    let answer = state.engine.results_of_loop(&task, request).await?;
+    Ok(HttpResponse::Ok().content_type(BYTES).json(answer))
+}
+
 pub(crate) async fn join_gang(
     state: Data<ApiOptions>,
     task: Path<String>,

@@ -4,11 +4,9 @@ use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path};
 use meson_protocol::api::CreateToken;
 
-use crate::error::Refusal;
+use crate::error::Response;
 use crate::options::ApiOptions;
 use crate::runs::empty;
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn list(state: Data<ApiOptions>) -> Response {
     Ok(HttpResponse::Ok().json(state.engine.tokens().await?))

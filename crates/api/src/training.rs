@@ -1,6 +1,6 @@
 //! Checkpoints and curves of steps, and the cost of runs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
@@ -10,15 +10,16 @@ use meson_artifacts::{Error, LogKey, Saver, Store};
 use meson_core::run::SavedFolder;
 use meson_core::search::Score;
 use meson_core::units::Bytes;
-use meson_protocol::api::{CurveView, RunCurves};
-use meson_protocol::curves::{Curve, MAX_SUMMARY_BYTES, Summary, chart};
+use meson_engine::curves::{join, summaries};
+use meson_protocol::api::{RunCurves, RunScores};
+use meson_protocol::curves::{MAX_SUMMARY_BYTES, Summary};
 use meson_protocol::task::SaveTraining;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::access::{Caller, Place, Sight};
 use crate::bundles::read as read_body;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::logs::{key, task_id, task_of};
 use crate::options::ApiOptions;
 use crate::runs::run_id;
@@ -31,8 +32,6 @@ const MAX_SHOWN: usize = 100;
 const MAX_CURVES: usize = 20_000;
 /// The number of steps and iterations whose summaries are read at a time.
 const PARALLEL_READS: usize = 16;
-
-type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn save(
     state: Data<ApiOptions>,
@@ -193,49 +192,29 @@ pub(crate) async fn curves(
     Ok(HttpResponse::Ok().json(found))
 }
 
-/// Returns all curves of one step or iteration.
-pub(crate) async fn views(attempts: &[(LogKey, Store)]) -> Result<Vec<CurveView>, Error> {
-    Ok(join(attempts, &summaries(attempts).await?))
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ScoresQuery {
+    /// The task that has produced a version. Its iteration then represents the steps of its loop.
+    task: Option<String>,
 }
 
-async fn summaries(attempts: &[(LogKey, Store)]) -> Result<Vec<Summary>, Error> {
-    let mut summaries = Vec::new();
-    for (attempt, store) in attempts {
-        // `put_summary` has checked it.
-        summaries.extend(Summary::decode(&store.logs().summary(attempt).await?));
-    }
-    Ok(summaries)
-}
-
-/// Joins the summaries of the attempts of one step or iteration.
-fn join(attempts: &[(LogKey, Store)], summaries: &[Summary]) -> Vec<CurveView> {
-    let mut by_name: BTreeMap<&String, Vec<&Curve>> = BTreeMap::new();
-    for (name, curve) in summaries.iter().flat_map(|it| &it.0) {
-        by_name.entry(name).or_default().push(curve);
-    }
-    let view = |(name, curves): (&String, Vec<&Curve>)| {
-        let (steps, values) = chart(&curves).into_iter().unzip();
-        let sum = |part: fn(&Curve) -> u64| {
-            curves
-                .iter()
-                .map(|it| part(it))
-                .fold(0, u64::saturating_add)
-        };
-        CurveView {
-            step: attempts[0].0.step.clone(),
-            iteration: attempts[0].0.iteration.clone(),
-            name: name.clone(),
-            steps,
-            values,
-            last: curves
-                .last()
-                .map(|it| it.last.1)
-                .filter(|it| it.is_finite()),
-            logged: sum(|it| it.values),
-            not_finite: sum(|it| it.not_finite),
-        }
-    };
-    by_name.into_iter().map(view).collect()
+pub(crate) async fn scores(
+    state: Data<ApiOptions>,
+    run: Path<String>,
+    query: Query<ScoresQuery>,
+) -> Response {
+    let task = query
+        .task
+        .as_deref()
+        .filter(|it| !it.is_empty())
+        .map(task_id)
+        .transpose()?;
+    let scores: RunScores = state
+        .engine
+        .scores(Some(&state.stores), &run_id(&run)?, task)
+        .await?;
+    Ok(HttpResponse::Ok().json(scores))
 }
 
 pub(crate) async fn cost(state: Data<ApiOptions>, run: Path<String>) -> Response {

@@ -20,7 +20,7 @@ use utoipa::IntoParams;
 use crate::access::{Caller, Place, Sight};
 use crate::bundles;
 use crate::destination::Destination;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::ApiOptions;
 
 /// Maximum number of simultaneous uploads. Each needs up to 10 MiB of memory.
@@ -150,7 +150,7 @@ pub(crate) async fn output_target(
     sight: Sight,
     path: Path<(String, String)>,
     query: Query<TargetQuery>,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let (digest, store) = (digest(&path.1)?, place.files(&owner_of(caller))?);
     let mut place = match query.piece {
         true => place_of_piece(&sight, &store, &digest, query.bytes).await?,
@@ -180,7 +180,7 @@ pub(crate) async fn argument_target(
     sight: Sight,
     path: Path<String>,
     (query, destination): (Query<ArgumentQuery>, Query<Destination>),
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let store = destination.area(&state, &caller, &sight).await?;
     let place = place_of_piece(&sight, &store, &digest(&path)?, query.bytes).await?;
     Ok(HttpResponse::Ok().json(place))
@@ -192,7 +192,7 @@ pub(crate) async fn output_list(
     uploads: Data<Uploads>,
     path: Path<(String, String)>,
     body: Payload,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let store = place.files(&owner_of(caller))?;
     unless_stalled(&sight, receive_list(&store, &uploads, &path.1, body)).await
 }
@@ -205,17 +205,12 @@ pub(crate) async fn argument_list(
     path: Path<String>,
     (_, destination): (Query<ArgumentQuery>, Query<Destination>),
     body: Payload,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let store = destination.area(&state, &caller, &sight).await?;
     receive_list(&store, &uploads, &path, body).await
 }
 
-async fn receive_list(
-    store: &BlobStore,
-    uploads: &Uploads,
-    name: &str,
-    body: Payload,
-) -> Result<HttpResponse, Refusal> {
+async fn receive_list(store: &BlobStore, uploads: &Uploads, name: &str, body: Payload) -> Response {
     let (digest, _permit) = (digest(name)?, uploads.acquire().await?);
     let list = timeout(
         10 * PAUSE_TIMEOUT,
@@ -246,7 +241,7 @@ pub(crate) async fn output(
     path: Path<(String, String)>,
     query: Query<OutputQuery>,
     body: Payload,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let digest = digest(&path.1)?;
     let store = place.files(&owner_of(caller))?;
     let is_detour = store.allows_signed_put(&digest).await.map_err(not_stored)?;
@@ -267,17 +262,14 @@ pub(crate) async fn argument(
     path: Path<String>,
     (query, destination): (Query<ArgumentQuery>, Query<Destination>),
     body: Payload,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let digest = digest(&path)?;
     let store = destination.area(&state, &caller, &sight).await?;
     receive(&store, &uploads, &digest, query.bytes, body).await
 }
 
 /// Ends an upload when the disk of this node stalls. The executor then tries another node, without waiting for its time limit.
-async fn unless_stalled(
-    sight: &Sight,
-    upload: impl Future<Output = Result<HttpResponse, Refusal>>,
-) -> Result<HttpResponse, Refusal> {
+async fn unless_stalled(sight: &Sight, upload: impl Future<Output = Response>) -> Response {
     let mut upload = Box::pin(upload);
     loop {
         if let Ok(result) = timeout(Duration::from_secs(1), &mut upload).await {
@@ -300,7 +292,7 @@ async fn receive(
     digest: &Digest,
     bytes: u64,
     body: Payload,
-) -> Result<HttpResponse, Refusal> {
+) -> Response {
     let _permit = uploads.acquire().await?;
     let stored = store.receive(digest, bytes, Box::pin(chunks(body))).await;
     stored

@@ -2,17 +2,15 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
-use meson_protocol::api::{DeployWorkflow, PauseWorkflow, StartBackfill, StartRun};
+use meson_protocol::api::{DeployWorkflow, FindDays, PauseWorkflow, StartBackfill, StartRun};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::access::{Caller, Sight};
 use crate::bundles;
-use crate::error::Refusal;
+use crate::error::{Refusal, Response};
 use crate::options::ApiOptions;
 use crate::runs::{DEFAULT_LIMIT, PageQuery, accepted_response, empty};
-
-type Response = Result<HttpResponse, Refusal>;
 
 /// Checks that the caller may change a workflow: its owner must be one of the token.
 async fn check_owner(state: &ApiOptions, caller: &Caller, workflow: &str) -> Result<(), Refusal> {
@@ -93,9 +91,15 @@ pub(crate) async fn versions(state: Data<ApiOptions>, workflow: Path<String>) ->
     Ok(HttpResponse::Ok().json(state.engine.versions(&workflow).await?))
 }
 
-pub(crate) async fn version(state: Data<ApiOptions>, path: Path<(String, u32)>) -> Response {
+pub(crate) async fn version(
+    state: Data<ApiOptions>,
+    path: Path<(String, u32)>,
+    query: Query<crate::runs::FormatQuery>,
+) -> Response {
     let (workflow, version) = path.into_inner();
-    Ok(HttpResponse::Ok().json(state.engine.version(&workflow, Some(version)).await?))
+    let mut detail = state.engine.version(&workflow, Some(version)).await?;
+    query.apply(&mut detail.definition);
+    Ok(HttpResponse::Ok().json(detail))
 }
 
 pub(crate) async fn start(
@@ -105,6 +109,10 @@ pub(crate) async fn start(
     body: Json<StartRun>,
 ) -> Response {
     check_owner(&state, &caller, &workflow).await?;
+    body.from
+        .as_ref()
+        .map(|it| crate::runs::run_id(it.as_str()))
+        .transpose()?;
     let engine = &state.engine;
     let submitter = caller.as_submitter();
     let accepted = engine
@@ -155,6 +163,24 @@ pub(crate) async fn schedule(
     Ok(HttpResponse::Ok().json(state.engine.schedule_times(&workflow, limit).await?))
 }
 
+pub(crate) async fn days(
+    state: Data<ApiOptions>,
+    workflow: Path<String>,
+    query: Query<FindDays>,
+) -> Response {
+    Ok(HttpResponse::Ok().json(state.engine.days(&workflow, &query, false).await?))
+}
+
+pub(crate) async fn check_days(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    workflow: Path<String>,
+    query: Query<FindDays>,
+) -> Response {
+    check_owner(&state, &caller, &workflow).await?;
+    Ok(HttpResponse::Ok().json(state.engine.days(&workflow, &query, true).await?))
+}
+
 pub(crate) async fn start_backfill(
     state: Data<ApiOptions>,
     caller: Caller,
@@ -166,13 +192,24 @@ pub(crate) async fn start_backfill(
     Ok(HttpResponse::Ok().json(state.engine.start_backfill(&workflow, by, &body).await?))
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct StopQuery {
+    /// The backfill to stop. Default: all.
+    id: Option<String>,
+}
+
 pub(crate) async fn stop_backfills(
     state: Data<ApiOptions>,
     caller: Caller,
     workflow: Path<String>,
+    query: Query<StopQuery>,
 ) -> Response {
     check_owner(&state, &caller, &workflow).await?;
     let by = caller.token_name().unwrap_or_default();
-    state.engine.stop_backfills(&workflow, by).await?;
+    state
+        .engine
+        .stop_backfills(&workflow, by, query.id.as_deref())
+        .await?;
     empty()
 }

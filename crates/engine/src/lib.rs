@@ -60,13 +60,14 @@ pub use jobs::agreement::stores::new_store_id;
 pub use jobs::retention::ownership::StoredState;
 pub use machine::ShardMachine;
 pub use runs::attempts::AttemptAccess;
+pub use runs::curves;
 /// The pure state machine of an attempt, for simulations.
 pub mod step {
     pub use crate::actors::step::{Action, Event, StepState};
 }
 pub use service::{
-    Coverage, Engine, EventBatch, Health, IterationFilter, MatrixRequest, RunFilter, StreamEvent,
-    Submitter, TokenError, Watched,
+    Code, Coverage, Engine, EventBatch, Health, IterationFilter, MatrixRequest, RunFilter,
+    StreamEvent, Submitter, TokenError, Watched,
 };
 
 // Tests in `actors` need the same helpers as the integration tests, and messages that are private.

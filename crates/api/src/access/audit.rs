@@ -131,11 +131,7 @@ impl Drop for Pending {
             written: None,
         };
         if let Err(error) = self.log.0.try_send(line) {
-            let line = match &error {
-                mpsc::error::TrySendError::Full(line) | mpsc::error::TrySendError::Closed(line) => {
-                    line
-                }
-            };
+            let line = error.into_inner();
             tracing::error!(
                 entry = line.text,
                 "cannot write to the audit log: its queue is full or closed"

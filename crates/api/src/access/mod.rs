@@ -362,7 +362,7 @@ impl Caller {
         }
     }
 
-    /// Returns the owner that a user means, after checking the token.
+    /// Returns the owner that a user means, after checking the token. `None`: the first owner of the token.
     pub(crate) fn chosen_owner(&self, owner: Option<&Owner>) -> Result<Owner, Refusal> {
         Ok(match (owner, self) {
             (Some(owner), _) => self.check_owner(owner).map(|()| owner.clone())?,
@@ -432,15 +432,6 @@ impl Caller {
             Self::Anyone => true,
             Self::Token(token) => token.role >= Role::Operator,
             Self::Task(_) => false,
-        }
-    }
-
-    /// Returns the owner of an object that the caller creates. `None`: the first owner of the token.
-    pub(crate) fn owner(&self, chosen: Option<Owner>) -> Result<Owner, Refusal> {
-        match (chosen, self) {
-            (Some(owner), _) => self.check_owner(&owner).map(|()| owner),
-            (None, Self::Token(token)) => Ok(token.owners.first().cloned().unwrap_or_default()),
-            (None, _) => Ok(Owner::default()),
         }
     }
 

@@ -73,13 +73,8 @@ impl Place {
     /// Returns the area for new files of an owner.
     pub(crate) fn files(&self, owner: &Owner) -> Result<BlobStore, Refusal> {
         self.check_mounted()?;
-        // The empty key is that of the common area.
-        let key = if owner.is_default() {
-            String::new()
-        } else {
-            owner.key()
-        };
-        Ok(self.store.blobs.in_area(&Area::name(&key, &self.residency)))
+        let area = Area::name(&owner.area_key(), &self.residency);
+        Ok(self.store.blobs.in_area(&area))
     }
 
     /// Returns the store for new logs, reports and summaries of a run.

@@ -177,8 +177,8 @@ impl Sight {
         likely: &Owner,
     ) -> Result<Option<Found>, Refusal> {
         let hidden: BTreeSet<String> = self.engine.hidden().iter().map(Owner::key).collect();
-        let key = match self.engine.shows(likely) && !likely.is_default() {
-            true => likely.key(),
+        let key = match self.engine.shows(likely) {
+            true => likely.area_key(),
             false => String::new(),
         };
         let (start, first) = (&place.store, &Area::name(&key, &place.residency));

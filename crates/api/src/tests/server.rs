@@ -76,7 +76,7 @@ impl Server {
             streams: 3,
             interface: &INTERFACE,
         };
-        let api = Api::start(listener, None, options).unwrap();
+        let api = Api::start_with(listener, None, None, options).unwrap();
         Self {
             engine,
             url: format!("http://{}", api.addr()),

@@ -185,6 +185,8 @@ async fn unread_stream_gets_the_newest_states_only() {
         definition.name.clone_from(name);
         definition.doc = "x".repeat(DOC_BYTES);
         let request = DeployWorkflow {
+            code: Default::default(),
+            tags: Default::default(),
             definition,
             bundle: None,
             note: String::new(),

@@ -1,11 +1,13 @@
 //! Notifications for the [`retention`](crate::jobs::retention) tasks.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use meson_core::ids::TaskId;
 use meson_protocol::logs::LogEnd;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+
+use crate::foundation::lock;
 
 /// Attempts that may wait for their log to be merged. Further logs stay in pieces, which costs
 /// space in the store until the run is deleted.
@@ -48,9 +50,6 @@ impl CleanupQueue {
 
     /// Returns the receivers, once.
     pub(crate) fn take_receivers(&self) -> Option<(EndedAttempts, ShortLogs)> {
-        self.receivers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        lock(&self.receivers).take()
     }
 }

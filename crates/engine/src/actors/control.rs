@@ -46,7 +46,12 @@ async fn end(node: &ActorNode, run: &RunId, input: Input) -> Result<(), EngineEr
             remedy: "the run has already ended",
         });
     }
-    let run = run.clone();
+    change(node, run, input).await
+}
+
+/// Sends [`ChangeRun`] to the leader of the run's shard.
+pub(crate) async fn change(node: &ActorNode, run: &RunId, input: Input) -> Result<(), EngineError> {
+    let (key, run) = (ShardKey::run(run), run.clone());
     node.ask(&key, ChangeRun { run, input }).await
 }
 

@@ -1,11 +1,12 @@
 //! The load of a coordinator: its runs and attempts with an actor, by owner.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use meson_core::owner::Owner;
 use prometheus_client::metrics::gauge::Gauge;
 
+use crate::foundation::lock;
 use crate::foundation::metrics::Metrics;
 
 pub(crate) struct Load {
@@ -34,12 +35,8 @@ impl Load {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Owner, usize>> {
-        self.owners.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn count(self: &Arc<Self>, owner: &Owner) -> Counted {
-        let mut owners = self.lock();
+        let mut owners = lock(&self.owners);
         *owners.entry(owner.clone()).or_default() += 1;
         self.total.inc();
         Counted {
@@ -59,7 +56,7 @@ impl Load {
     /// may, so no owner can lock out the others.
     pub(super) fn excess_for(&self, owner: &Owner) -> Option<String> {
         let excess = self.excess()?;
-        let owners = self.lock();
+        let owners = lock(&self.owners);
         let own = *owners.get(owner)?;
         (own >= self.limit.div_ceil(owners.len()))
             .then(|| format!("{excess}; the owner of this run has {own} of them"))
@@ -68,7 +65,7 @@ impl Load {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut owners = self.load.lock();
+        let mut owners = lock(&self.load.owners);
         self.load.total.dec();
         if let Some(count) = owners.get_mut(&self.owner) {
             *count -= 1;
@@ -101,6 +98,6 @@ mod tests {
         assert_eq!([first.len(), second.len(), third.len()], [12, 6, 4]);
         drop((first, attempts, second, third));
         assert_eq!(load.excess(), None);
-        assert!(load.lock().is_empty());
+        assert!(lock(&load.owners).is_empty());
     }
 }

@@ -127,6 +127,8 @@ pub(super) struct Look(pub(super) BTreeMap<Site, BTreeSet<String>>);
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Option<AttemptDetails>")]
 pub(super) struct DescribeAttempt {
+    /// Whether the description needs the inputs and loop variables.
+    pub(super) with_values: bool,
     pub(super) instance: Instance,
     pub(super) attempt: Attempt,
 }
@@ -144,6 +146,8 @@ pub(super) struct AttemptDetails {
     /// Whether the cancellation of the run also stops cleanup steps.
     pub(super) is_forced: bool,
     pub(super) lineage: Lineage,
+    /// The time of the run, which its child run inherits.
+    pub(super) time: meson_core::run_time::RunTime,
     /// Whether steps run even if their artifacts exist.
     pub(super) force: bool,
     /// The run that the child run continues, and the code of its steps.

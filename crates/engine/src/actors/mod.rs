@@ -28,6 +28,7 @@ mod load;
 mod messages;
 mod node;
 pub(crate) mod progress;
+mod recorder;
 mod refusals;
 mod run;
 pub(crate) mod step;

@@ -16,6 +16,7 @@ use super::cleanup::CleanupQueue;
 use super::load::Load;
 use super::messages::{EnsureActor, GuardianRef, RunRef};
 use super::progress::ProgressTable;
+use super::recorder::Recorder;
 use super::refusals::Refusals;
 use crate::catalog::limits::Lines;
 use crate::cluster::Cluster;
@@ -50,6 +51,7 @@ struct Inner {
     lines: Arc<Lines>,
     load: Arc<Load>,
     outbox: Notify,
+    recorder: Recorder,
     refusals: Refusals,
     retention: Notify,
 }
@@ -75,6 +77,7 @@ impl ActorNode {
             lines: Arc::default(),
             load: Load::new(node.limits().max_load, node.metrics()),
             outbox: Notify::new(),
+            recorder: Recorder::new(),
             refusals: Refusals::default(),
             retention: Notify::new(),
         });
@@ -101,6 +104,10 @@ impl ActorNode {
 
     pub(crate) fn cleanup(&self) -> &CleanupQueue {
         &self.inner.cleanup
+    }
+
+    pub(crate) fn recorder(&self) -> &Recorder {
+        &self.inner.recorder
     }
 
     pub(crate) fn untraced(&self) -> &Untraced {

@@ -3,7 +3,6 @@
 //! It is neither replicated nor reliable: only the last report is kept, in memory. If the table is
 //! full, the progress of further attempts is not stored.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dashmap::DashMap;
@@ -23,13 +22,8 @@ pub(crate) struct Progress {
     pub(crate) usage: Option<Usage>,
 }
 
-/// Progress by attempt. Cheap to clone.
-#[derive(Clone)]
+/// Progress by attempt.
 pub(crate) struct ProgressTable {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
     entries: DashMap<TaskId, Progress>,
     count: AtomicUsize,
     limit: usize,
@@ -38,34 +32,32 @@ struct Inner {
 impl ProgressTable {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
-            inner: Arc::new(Inner {
-                entries: DashMap::new(),
-                count: AtomicUsize::new(0),
-                limit,
-            }),
+            entries: DashMap::new(),
+            count: AtomicUsize::new(0),
+            limit,
         }
     }
 
     pub(crate) fn get(&self, task: &TaskId) -> Option<Progress> {
-        self.inner.entries.get(task).map(|entry| entry.clone())
+        self.entries.get(task).map(|entry| entry.clone())
     }
 
     pub(crate) fn update(&self, task: &TaskId, change: impl FnOnce(&mut Progress)) {
-        match self.inner.entries.entry(task.clone()) {
+        match self.entries.entry(task.clone()) {
             Entry::Occupied(mut entry) => change(entry.get_mut()),
             Entry::Vacant(entry) => {
-                if self.inner.count.fetch_add(1, Ordering::Relaxed) < self.inner.limit {
+                if self.count.fetch_add(1, Ordering::Relaxed) < self.limit {
                     change(&mut entry.insert(Progress::default()));
                 } else {
-                    self.inner.count.fetch_sub(1, Ordering::Relaxed);
+                    self.count.fetch_sub(1, Ordering::Relaxed);
                 }
             }
         }
     }
 
     pub(crate) fn remove(&self, task: &TaskId) {
-        if self.inner.entries.remove(task).is_some() {
-            self.inner.count.fetch_sub(1, Ordering::Relaxed);
+        if self.entries.remove(task).is_some() {
+            self.count.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }

@@ -7,7 +7,7 @@ use meson_protocol::shell;
 
 use super::messages::{ActorMissing, RunCreated};
 use super::{ActorLeader, ActorNode};
-use crate::admission::{NewRun, Submission};
+use crate::admission::{NewRun, Submission, is_repeated_request};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response};
@@ -67,9 +67,7 @@ shard_call! {
         pub(crate) header: Box<RunHeader>,
         /// The definition as JSON.
         pub(crate) definition: Bytes,
-        #[serde(default)]
         pub(crate) generation: Option<usize>,
-        #[serde(default)]
         pub(crate) is_replacement: bool,
     };
 }
@@ -83,8 +81,8 @@ impl ShardCall<ActorLeader> for CreateRun {
             .admit_run(Self::ACTION, &self.header, self.is_replacement)
             .await?;
         let command = Command::CreateRun {
-            header: self.header,
-            definition: self.definition,
+            header: self.header.clone(),
+            definition: self.definition.clone(),
             indexed: true,
             generation: self.generation,
         };
@@ -111,14 +109,20 @@ impl ShardCall<ActorLeader> for CreateRun {
                 }
                 Ok(())
             }
-            Response::Conflict if leader.read().await?.header(&run)?.is_none() => {
-                Err(EngineError::Unavailable {
-                    action: Self::ACTION,
-                    reason: "the logs of a deleted run with this id are still being removed"
-                        .to_owned(),
-                })
+            Response::Conflict => {
+                let reader = leader.read().await?;
+                let stored = reader
+                    .header(&run)?
+                    .ok_or_else(|| EngineError::Unavailable {
+                        action: Self::ACTION,
+                        reason: "the logs of a deleted run with this id are still being removed"
+                            .to_owned(),
+                    })?;
+                let headers = (&stored, &*self.header);
+                is_repeated_request(&leader.node, &reader, headers, &self.definition)?
+                    .then_some(())
+                    .ok_or(EngineError::RunExists { run })
             }
-            Response::Conflict => Err(EngineError::RunExists { run }),
             Response::FormerLayout => Err(EngineError::Unavailable {
                 action: Self::ACTION,
                 reason: "the groups of shards have just changed".to_owned(),

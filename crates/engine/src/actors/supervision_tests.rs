@@ -341,6 +341,8 @@ async fn stuck_run_is_reported_to_its_target() {
     let mut definition = workflow("w", task("a"));
     definition.automation.notify = [("ops".to_owned(), [NotifyOn::Stuck].into())].into();
     let request = DeployWorkflow {
+        code: Default::default(),
+        tags: Default::default(),
         definition,
         bundle: None,
         note: String::new(),

@@ -1,14 +1,77 @@
-//! Checks a definition, for a run or a deployment. Asks no other node.
+//! Completes and checks a definition, for a run or a deployment.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meson_core::definition::{Definition, NodeKind, StepKind};
-use meson_core::run::Plan;
+use meson_core::definition::{Definition, FORMAT, FORMAT_1, NodeKind, StepKind};
+use meson_core::run::{Plan, RunHeader};
+use meson_core::version::ClusterVersion;
 
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
-use crate::machine::{digest_of, to_bytes};
+use crate::machine::{self, Reader, digest_of, to_bytes};
+use crate::routing::Node;
+use crate::routing::version::cluster_has;
+
+/// Completes the definition of a client, and gives it a format that all coordinators read.
+pub(crate) async fn complete(node: &Node, definition: &mut Definition) -> Result<(), EngineError> {
+    meson_core::complete::complete(definition);
+    choose_format(node, definition).await
+}
+
+/// Below [`ClusterVersion::TYPED_STEPS`], chooses format 1. Fails if that would change a step.
+pub(crate) async fn choose_format(
+    node: &Node,
+    definition: &mut Definition,
+) -> Result<(), EngineError> {
+    let needs = ClusterVersion::TYPED_STEPS;
+    // Validation reports an unknown format.
+    if definition.format > FORMAT || cluster_has(node, needs).await? {
+        return Ok(());
+    }
+    if !definition.fits_format_1() {
+        let has = ClusterVersion::FLOOR;
+        return Err(EngineError::ClusterVersion { needs, has });
+    }
+    definition.set_format(FORMAT_1);
+    Ok(())
+}
+
+/// Returns whether a stored run and a request differ only in what the cluster has added. A request may be repeated
+/// while the cluster version rises, or after another deployment of the same content.
+pub(crate) fn is_repeated_request(
+    node: &Cluster,
+    reader: &Reader,
+    (stored, again): (&RunHeader, &RunHeader),
+    definition: &[u8],
+) -> Result<bool, EngineError> {
+    let mut first = Definition::clone(reader.submitted(stored, node.definitions())?.definition());
+    let mut second: Definition = serde_json::from_slice(definition).map_err(machine::codec)?;
+    let may_be_equal = stored.definition == again.definition
+        || (first.format != second.format && first.fits_format_1() && second.fits_format_1());
+    first.set_format(FORMAT_1);
+    second.set_format(FORMAT_1);
+    let mut again = RunHeader {
+        definition: stored.definition.clone(),
+        ..again.clone()
+    };
+    if stored.parent.is_some() {
+        (again.tags, again.scheduled_at) = (stored.tags.clone(), stored.scheduled_at);
+    } else if stored.version.is_some() {
+        let is_of_code = |name: &String| super::repeat::CODE_TAGS.contains(&name.as_str());
+        again.tags.retain(|name, _| !is_of_code(name));
+        again.tags.extend(
+            stored
+                .tags
+                .clone()
+                .into_iter()
+                .filter(|it| is_of_code(&it.0)),
+        );
+    }
+    Ok(may_be_equal
+        && machine::same_request(stored, &again)
+        && to_bytes(&first)? == to_bytes(&second)?)
+}
 
 /// Fails if a client has chosen the bundle of a called workflow. With a digest, it could read the files of a private owner.
 pub(crate) fn refuse_bundles(nodes: &[meson_core::definition::Node]) -> Result<(), EngineError> {
@@ -19,13 +82,11 @@ pub(crate) fn refuse_bundles(nodes: &[meson_core::definition::Node]) -> Result<(
             } = &step.kind
         {
             if bundle.is_some() {
-                return Err(EngineError::Rejected {
-                    workflow: definition.name.clone(),
-                    problems: vec![format!(
-                        "step {}: only a coordinator can set `bundle`; remove it",
-                        step.name
-                    )],
-                });
+                let problem = format!(
+                    "step {}: only a coordinator can set `bundle`; remove it",
+                    step.name
+                );
+                return Err(EngineError::rejected(&definition.name, problem));
             }
             refuse_bundles(&definition.nodes)?;
         }

@@ -21,13 +21,6 @@ const MAX_OWNERS: usize = 1_000;
 
 const POLL: Duration = Duration::from_millis(100);
 
-pub(super) fn rejected(definition: &Definition, problem: String) -> EngineError {
-    EngineError::Rejected {
-        workflow: definition.name.clone(),
-        problems: vec![problem],
-    }
-}
-
 /// Gives a definition the residency that its runs have with this owner.
 pub(crate) fn confine(
     node: &Cluster,
@@ -35,7 +28,7 @@ pub(crate) fn confine(
     owner: &Owner,
 ) -> Result<(), EngineError> {
     let confined = definition.confine(owner, &node.topology().confined.owners);
-    confined.map_err(|problem| rejected(definition, problem))
+    confined.map_err(|problem| EngineError::rejected(&definition.name, problem))
 }
 
 /// Returns the members. A coordinator that runs alone has no region in its record.
@@ -137,7 +130,7 @@ pub(super) fn of_pools(node: &Cluster, definition: &Definition, run: &RunId) -> 
     let mut found = Vec::new();
     for (_, step) in definition.steps() {
         match &step.kind {
-            _ if step.options.dynamic => return None,
+            _ if step.dynamic.is_some() => return None,
             StepKind::Workflow { definition, .. } => {
                 found.extend(of_pools(node, definition, run)?.iter().cloned());
             }
@@ -168,7 +161,9 @@ pub(crate) fn check(
     let problem = unknown_region(node, residency)
         .or_else(|| shard_problem(node, &node.topology(), run, residency))
         .or_else(|| step_problem(node, definition, run));
-    problem.map_or(Ok(()), |problem| Err(rejected(definition, problem)))
+    problem.map_or(Ok(()), |problem| {
+        Err(EngineError::rejected(&definition.name, problem))
+    })
 }
 
 /// Checks a new run, and makes sure that no later change takes its group out of its regions. Only the first such run of a group
@@ -194,7 +189,7 @@ pub(crate) async fn admit(
             residency: residency.clone(),
         };
         if let Some(problem) = node.call(&ShardKey::cluster(), call).await? {
-            return Err(rejected(definition, problem));
+            return Err(EngineError::rejected(&definition.name, problem));
         }
     }
     // A node that does not know it would copy the group's bundles to other regions.

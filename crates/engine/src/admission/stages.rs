@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meson_core::automation::schedules::BY_SCHEDULE;
-use meson_core::definition::{Automation, Definition, StepKind};
-use meson_core::ids::{NodeId, RunId};
+use meson_core::definition::{Automation, Definition, FORMAT_1, StepKind};
+use meson_core::ids::NodeId;
 use meson_core::params::{ParamError, bind};
-use meson_core::run::{Plan, RunHeader};
+use meson_core::run::{Context, Plan, RunCode, RunHeader};
+use meson_core::run_time::RunTime;
 use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
 
 use super::definition::validate;
-use super::residency::{self, rejected};
-use super::{Submission, accept};
+use super::{Submission, accept, residency};
 use crate::catalog::bundles::Claim;
 use crate::catalog::copies::{Copier, files_in, files_in_json};
 use crate::catalog::{bundles, profiles, secrets, signals};
@@ -22,8 +23,9 @@ use crate::cluster::Cluster;
 use crate::foundation::error::{EngineError, similar};
 use crate::machine::digests_in;
 use crate::routing::Node;
+use crate::routing::version::cluster_has;
 use crate::runs::earlier;
-use crate::runs::ids::generate_id;
+use crate::runs::ids::new_id;
 
 /// The limit for [`RunHeader::code`], because each list of runs reads their headers.
 const MAX_CODE_BYTES: usize = 64 << 10;
@@ -56,6 +58,13 @@ impl NewRun {
             }
         };
         let definition = plan.definition();
+        let context = Context {
+            utc_offset: new.time.map_or(0, |it| it.utc_offset),
+            inherited_start: new.time.filter(|it| !it.is_named).map(|it| it.at),
+            given: new.params.keys().cloned().collect(),
+            is_quiet: new.is_quiet,
+            key: new.key,
+        };
         let params = match (bind(definition, new.params), &mut new.refusal) {
             (Ok(params), _) => params,
             (Err(error), None) => return Err(bad_params(definition, error)),
@@ -67,7 +76,7 @@ impl NewRun {
         if new.from.is_none() {
             new.code.values_mut().for_each(|it| it.modules = None);
         }
-        if serde_json::to_vec(&new.code).is_ok_and(|it| it.len() > MAX_CODE_BYTES) {
+        if !fits_header(&new.code) {
             new.code.clear();
         }
         let id = new.id.map_or_else(|| new_id(node, definition), Ok)?;
@@ -80,7 +89,8 @@ impl NewRun {
             parent: new.parent.as_ref().map(ToString::to_string),
             version: new.version,
             tags: new.tags,
-            scheduled_at: new.scheduled_at,
+            scheduled_at: new.time.filter(|it| it.is_named).map(|it| it.at),
+            context: Some(Box::new(context)),
             started_by: new.started_by,
             refusal: new.refusal,
             flags: meson_core::run::flags::of(definition),
@@ -107,9 +117,12 @@ impl NewRun {
         Ok(())
     }
 
-    /// Adds the resource usage of earlier runs, and the signals that came before this one.
+    /// Adds the resource usage of earlier runs, and the signals that came before this one. Removes what the cluster cannot store.
     pub(crate) async fn learn(&mut self, node: &Node) -> Result<(), EngineError> {
         let (header, definition) = (&mut self.header, self.plan.definition());
+        if definition.format == FORMAT_1 && !cluster_has(node, ClusterVersion::DAYS).await? {
+            header.context = None;
+        }
         header.learned = profiles::learned(node, definition, header).await;
         if may_have(definition, |it| matches!(it, StepKind::Signal { .. })) {
             let is_triggered = !definition.automation.triggers.is_empty();
@@ -121,6 +134,12 @@ impl NewRun {
     pub(super) fn date(&mut self, node: &Cluster) {
         let (header, definition) = (&mut self.header, self.plan.definition());
         header.created_at = node.now();
+        if let (Some(context), None) = (&mut header.context, header.scheduled_at)
+            && context.inherited_start.is_none()
+        {
+            let schedule = definition.automation.schedule.as_ref();
+            context.utc_offset = RunTime::scheduled(header.created_at, schedule).utc_offset;
+        }
         header.due_at = header.version.and(deadline(header, &definition.automation));
     }
 
@@ -167,14 +186,15 @@ impl NewRun {
     }
 }
 
-fn new_id(node: &Cluster, of: &Definition) -> Result<RunId, EngineError> {
-    generate_id(node, &of.name, &of.region, of.replication)
+/// Returns whether a run can store these digests of its code.
+pub(crate) fn fits_header(code: &RunCode) -> bool {
+    serde_json::to_vec(code).is_ok_and(|it| it.len() <= MAX_CODE_BYTES)
 }
 
 /// Returns whether a run can have a step of this kind. A dynamic function can call any kind.
 fn may_have(definition: &Definition, is_kind: fn(&StepKind) -> bool) -> bool {
     let mut steps = definition.steps();
-    steps.any(|(_, it)| it.options.dynamic || is_kind(&it.kind))
+    steps.any(|(_, it)| it.dynamic.is_some() || is_kind(&it.kind))
 }
 
 fn bad_params(definition: &Definition, error: ParamError) -> EngineError {
@@ -185,7 +205,7 @@ fn bad_params(definition: &Definition, error: ParamError) -> EngineError {
             limit: meson_core::params::MAX_BYTES,
             remedy: "pass large data as an artifact",
         },
-        other => rejected(definition, other.to_string()),
+        other => EngineError::rejected(&definition.name, other.to_string()),
     }
 }
 

@@ -7,7 +7,7 @@ use meson_core::ids::{RunId, TaskId};
 use meson_core::owner::Owner;
 use meson_core::run::record::Refusal;
 use meson_core::run::{Origin, RunCode};
-use meson_core::units::Timestamp;
+use meson_core::run_time::RunTime;
 use serde_json::Value;
 
 /// A run to create.
@@ -32,8 +32,11 @@ pub(crate) struct Submission {
     /// The version of the registered workflow.
     pub(crate) version: Option<u32>,
     pub(crate) tags: BTreeMap<String, String>,
-    /// The time of the schedule.
-    pub(crate) scheduled_at: Option<Timestamp>,
+    /// `None`: its start.
+    pub(crate) time: Option<RunTime>,
+    /// This and the next field are those of [`Context`](meson_core::run::Context).
+    pub(crate) is_quiet: bool,
+    pub(crate) key: Option<String>,
     /// What starts the run: `schedule`, a trigger, or the name of a token.
     pub(crate) started_by: Option<String>,
     /// Names of steps before which the run pauses.
@@ -62,7 +65,9 @@ impl Submission {
             parent: None,
             version: None,
             tags: BTreeMap::new(),
-            scheduled_at: None,
+            time: None,
+            is_quiet: false,
+            key: None,
             started_by: None,
             pause_before: Vec::new(),
             from: None,

@@ -2,11 +2,14 @@
 //!
 //! An entry has the digests of its versions. So the retention keeps them, like those that a run refers to.
 
+use crate::machine::require;
+use meson_core::alias::Named;
 use meson_core::automation::news::{News, NewsEvent, Source};
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::foundation::error::EngineError;
@@ -41,6 +44,29 @@ pub(crate) struct Version {
     /// The token or the task that has set the alias.
     pub(crate) by: String,
     pub(crate) at: Timestamp,
+    /// Whether the alias has gone back to it. Needs cluster version 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_back: bool,
+}
+
+impl Version {
+    pub(crate) fn named(&self) -> Named {
+        Named {
+            id: self.id.clone(),
+            digest: self.blob.digest.clone(),
+        }
+    }
+
+    /// Returns whether a move to it would change nothing, or its step has made that move since it was `entered`.
+    pub(crate) fn is_in(&self, history: &[Self], entered: Option<Timestamp>) -> bool {
+        let is_own = |it: &Self| {
+            it.by == self.by && it.blob == self.blob && entered.is_some_and(|at| it.at >= at)
+        };
+        history
+            .first()
+            .is_some_and(|it| it.id == self.id && it.blob == self.blob)
+            || history.iter().any(is_own)
+    }
 }
 
 fn entry_name(owner: &Owner, alias: &str) -> String {
@@ -92,8 +118,10 @@ shard_call! {
         /// Whether a step moves it. The step may repeat the call after a later move, which then stays.
         pub(crate) is_step: bool,
         /// When the run has reached that step. An earlier move with the same task id is of a deleted run.
-        #[serde(default)]
         pub(crate) entered_at: Timestamp,
+        /// The newest move, or no move. If the alias has another one, nothing happens. `None`: any.
+        #[serde(default)]
+        pub(crate) expected: Option<Vec<Version>>,
     };
 }
 
@@ -130,15 +158,21 @@ impl MoveAlias {
         }
         drop(reader);
         let mut history = known.value.history;
-        let is_present = history
-            .first()
-            .is_some_and(|it| it.id == to.id && it.blob == to.blob);
-        let is_own =
-            |it: &Version| it.by == to.by && it.blob == to.blob && it.at >= self.entered_at;
-        if is_present || (self.is_step && history.iter().any(is_own)) {
+        let has_moved = self
+            .expected
+            .as_ref()
+            .is_some_and(|it| it.first() != history.first());
+        if has_moved || to.is_in(&history, self.is_step.then_some(self.entered_at)) {
             return Ok(true);
         }
-        history.insert(0, to.clone());
+        let is_back = to.is_back && require(&leader.shard, ClusterVersion::DAYS).await.is_ok();
+        history.insert(
+            0,
+            Version {
+                is_back,
+                ..to.clone()
+            },
+        );
         history.truncate(HISTORY);
         let news = News {
             at: to.at,

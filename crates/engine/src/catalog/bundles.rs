@@ -399,16 +399,7 @@ shard_call! {
     } -> Option<Bytes>;
 }
 
-impl ShardCall for ReadBundle {
-    const ACTION: &'static str = "read a bundle";
-    const BULK: bool = true;
-
-    async fn serve(self, leader: Leader) -> Result<Option<Bytes>, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(ReadBundle);
+on_replicas!(ReadBundle, action: "read a bundle", bulk: true);
 
 impl ReadCall for ReadBundle {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<Option<Bytes>, EngineError> {

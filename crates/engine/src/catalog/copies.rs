@@ -210,15 +210,10 @@ impl Copier {
             }
             None => definition.replication,
         };
-        let key = if header.owner.is_default() {
-            String::new()
-        } else {
-            header.owner.key()
-        };
         (replication == Replication::Global).then(|| Self {
             node: node.clone(),
             stores: stores.clone(),
-            area: Area::name(&key, &definition.residency),
+            area: Area::name(&header.owner.area_key(), &definition.residency),
         })
     }
 

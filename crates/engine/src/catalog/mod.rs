@@ -19,6 +19,8 @@ pub(crate) mod outbox;
 pub(crate) mod owners;
 pub(crate) mod present;
 pub(crate) mod profiles;
+pub(crate) mod promotion;
+pub(crate) mod records;
 pub(crate) mod results;
 pub(crate) mod secrets;
 pub(crate) mod signals;

@@ -37,15 +37,7 @@ shard_call! {
     pub(crate) struct ReadOwners as Owners {} -> Owners;
 }
 
-impl ShardCall for ReadOwners {
-    const ACTION: &'static str = "read the settings of owners";
-
-    async fn serve(self, leader: Leader) -> Result<Owners, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(ReadOwners);
+on_replicas!(ReadOwners, action: "read the settings of owners");
 
 impl ReadCall for ReadOwners {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<Owners, EngineError> {

@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
-use crate::routing::{Leader, Node, ReadCall, ShardCall, on_replicas, shard_call};
+use crate::routing::{Node, ReadCall, on_replicas, shard_call};
 
 /// A new run waits at most this long for the profiles of a shard. It also learns from its own first
 /// steps.
@@ -31,15 +31,7 @@ shard_call! {
     } -> Vec<(String, Profile)>;
 }
 
-impl ShardCall for ReadProfiles {
-    const ACTION: &'static str = "read the resource usage of steps";
-
-    async fn serve(self, leader: Leader) -> Result<Vec<(String, Profile)>, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(ReadProfiles);
+on_replicas!(ReadProfiles, action: "read the resource usage of steps");
 
 impl ReadCall for ReadProfiles {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<Vec<(String, Profile)>, EngineError> {

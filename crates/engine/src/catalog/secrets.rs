@@ -123,15 +123,7 @@ shard_call! {
     pub(crate) struct ListSecrets as Secrets {} -> Vec<Stored<SecretEntry>>;
 }
 
-impl ShardCall for ListSecrets {
-    const ACTION: &'static str = "list the secrets";
-
-    async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(ListSecrets);
+on_replicas!(ListSecrets, action: "list the secrets");
 
 impl ReadCall for ListSecrets {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<Self::Reply, EngineError> {
@@ -214,16 +206,7 @@ shard_call! {
     } -> BTreeMap<String, Bytes> as Sealed;
 }
 
-impl ShardCall for ReadSealed {
-    const ACTION: &'static str = "read the secrets of the step";
-    const BULK: bool = true;
-
-    async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(ReadSealed);
+on_replicas!(ReadSealed, action: "read the secrets of the step", bulk: true);
 
 impl ReadCall for ReadSealed {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<Self::Reply, EngineError> {

@@ -55,15 +55,7 @@ shard_call! {
     struct PeekNewestSignal {} -> Option<u64>;
 }
 
-impl ShardCall for PeekNewestSignal {
-    const ACTION: &'static str = "read the number of the newest signal";
-
-    async fn serve(self, leader: Leader) -> Result<Option<u64>, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(PeekNewestSignal);
+on_replicas!(PeekNewestSignal, action: "read the number of the newest signal");
 
 impl ReadCall for PeekNewestSignal {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<Option<u64>, EngineError> {
@@ -95,7 +87,6 @@ shard_call! {
         pub(crate) by: String,
         #[serde(with = "meson_core::json")]
         pub(crate) values: BTreeMap<String, Value>,
-        #[serde(default)]
         pub(crate) owner: Owner,
     } -> u64 as SignalSent;
 }
@@ -126,7 +117,6 @@ pub(crate) struct SentSignal {
     pub(crate) by: String,
     #[serde(with = "meson_core::json")]
     pub(crate) values: BTreeMap<String, Value>,
-    #[serde(default)]
     pub(crate) audience: Audience,
 }
 

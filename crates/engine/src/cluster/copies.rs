@@ -1,12 +1,13 @@
 //! The missing copies that leaders have found. Each coordinator reports its own to the others, so all show the sum.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use meson_consensus::ShardId;
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, other_nodes};
+use crate::foundation::lock;
 
 const RUNBOOK: &str = "docs/operations/runbooks/copies-missing.md";
 
@@ -81,16 +82,9 @@ impl MissingCopies {
 }
 
 impl Cluster {
-    fn copy_reports(&self) -> MutexGuard<'_, BTreeMap<ShardId, MissingCopies>> {
-        self.inner
-            .copies
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Replaces the report for a shard.
     pub(crate) fn report_copies(&self, shard: ShardId, missing: MissingCopies) {
-        self.copy_reports().insert(shard, missing);
+        lock(&self.inner.copies).insert(shard, missing);
         let (own, metrics) = (self.own_missing_copies(), self.metrics());
         metrics.copies_missing.set(i64::from(
             own.single + own.unreadable + u32::from(own.is_partial),
@@ -99,7 +93,7 @@ impl Cluster {
     }
 
     pub(super) fn own_missing_copies(&self) -> MissingCopies {
-        let reports = self.copy_reports();
+        let reports = lock(&self.inner.copies);
         reports
             .values()
             .cloned()

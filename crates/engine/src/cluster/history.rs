@@ -92,8 +92,7 @@ impl Outage {
 /// Returns a random text that identifies a data folder.
 #[must_use]
 pub fn new_incarnation() -> String {
-    let random: [u8; 16] = rand::random();
-    random.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(rand::random::<[u8; 16]>())
 }
 
 #[cfg(test)]

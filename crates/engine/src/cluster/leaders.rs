@@ -4,7 +4,7 @@
 //! that is stalled or was removed still names its last leader.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meson_consensus::{NodeId, Shard, ShardId};
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::peer_table::{Lead, PeerTable};
 use crate::foundation::coordinators::{Coordinators, PeerLink};
+use crate::foundation::lock;
 
 /// Reports expire without a notice, so a wait for news ends after this time.
 const NEWS_WITHIN: Duration = Duration::from_millis(500);
@@ -30,7 +31,7 @@ impl Leaders {
         Self {
             own,
             peers,
-            table: PeerTable::new(),
+            table: PeerTable::default(),
             leaderless_since: Mutex::default(),
         }
     }
@@ -85,7 +86,7 @@ impl Leaders {
 
     /// Waits until the last known leader satisfies `wanted`, and returns it.
     pub(crate) async fn wait_for(&self, shard: &Shard, wanted: impl Fn(NodeId) -> bool) -> NodeId {
-        let (mut local, mut reports) = (shard.leadership(), self.table.leader_changes());
+        let (mut local, mut reports) = (shard.leadership(), self.table.leader_changes.subscribe());
         loop {
             if let Some(leader) = self.of(shard).filter(|it| wanted(*it)) {
                 return leader;
@@ -101,10 +102,7 @@ impl Leaders {
     /// Notes which shards have no leader now.
     pub(super) fn observe(&self, shards: &[Shard]) {
         let working = self.working(shards);
-        let mut since = self
-            .leaderless_since
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut since = lock(&self.leaderless_since);
         for (shard, leader) in shards.iter().zip(working) {
             if leader.is_some() {
                 since.remove(&shard.id());
@@ -116,12 +114,7 @@ impl Leaders {
 
     /// Returns whether a request that can do without this shard should not wait for it.
     pub(crate) fn is_lost(&self, shard: &Shard) -> bool {
-        let since = self
-            .leaderless_since
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&shard.id())
-            .copied();
+        let since = lock(&self.leaderless_since).get(&shard.id()).copied();
         since.is_some_and(|it| it.elapsed() > LOST_AFTER)
             && self.working(std::slice::from_ref(shard)) == [None]
     }

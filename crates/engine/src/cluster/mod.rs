@@ -21,6 +21,7 @@
 //! * [`stores`]: selects the store for the data of a region. [`places`]: the open pools and stores.
 //! * [`identity`]: decides whether a store is that of the cluster; [`stand_in`]: which node serves for one that lacks it.
 //! * [`settings`]: compares the settings of the members. [`addresses`]: notices nodes that have moved.
+//! * [`serving`]: the nodes that can run the broker of a pool.
 //! * [`copies`]: the files that lack a second copy.
 //! * [`collector`]: metrics of the log, the disk and the network.
 
@@ -39,6 +40,7 @@ mod peer_table;
 mod placement;
 mod places;
 pub(crate) mod recovery;
+mod serving;
 pub mod settings;
 pub(crate) mod shape;
 mod space;
@@ -53,7 +55,7 @@ pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
 use meson_core::definition::Replication;
@@ -75,6 +77,7 @@ use self::topology::Known;
 use crate::foundation::cluster_clock::ClusterClock;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::layout::{Layout, ShardKey};
+use crate::foundation::lock;
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::{EngineLimits, EngineOptions, EngineTiming};
 use crate::foundation::topology::Topology;
@@ -98,6 +101,7 @@ struct Inner {
     copies: copies::CopyReports,
     /// `None`: this node's replica may be outdated.
     settings: watch::Sender<Option<settings::Records>>,
+    spools: watch::Sender<stand_in::Sights>,
 }
 
 impl Cluster {
@@ -166,6 +170,7 @@ impl Cluster {
                 closing: watch::Sender::new(false),
                 copies: Mutex::default(),
                 settings: watch::Sender::new(None),
+                spools: watch::Sender::default(),
             }),
         };
         cluster.mark_stores(&cluster.topology());
@@ -220,8 +225,7 @@ impl Cluster {
     where
         StandardUniform: Distribution<T>,
     {
-        let random = self.inner.random.lock();
-        random.unwrap_or_else(PoisonError::into_inner).random()
+        lock(&self.inner.random).random()
     }
 
     pub(crate) fn peers(&self) -> &dyn Coordinators {
@@ -320,12 +324,12 @@ impl Cluster {
             .filter(|(_, it)| !has_majority(&it.voters, &links));
         let clock = self.options().cluster_clock.as_ref();
         NodeState {
-            draining: *self.peer_table().draining().borrow(),
+            draining: *self.peer_table().draining.borrow(),
             leads: details.keys().copied().collect(),
             without_majority: alone.map(|(shard, _)| *shard).collect(),
             details,
             damage: self.consensus().damage(),
-            disk: *self.peer_table().disk().borrow(),
+            disk: *self.peer_table().disk.borrow(),
             low_space: self.low_space(),
             copies: Box::new(self.own_missing_copies()),
             region: self.options().region.clone(),
@@ -356,7 +360,8 @@ impl Cluster {
     /// Gives up leadership of all shards, or with `on = false` accepts leadership again.
     pub(crate) fn drain(&self, on: bool) {
         tracing::info!(on, "drain mode changed");
-        self.peer_table().set_draining(on);
+        let draining = &self.peer_table().draining;
+        draining.send_if_modified(|it| std::mem::replace(it, on) != on);
     }
 
     /// Returns the shards of the first group. They have all data except runs and pools.

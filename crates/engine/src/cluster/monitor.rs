@@ -45,10 +45,10 @@ pub(crate) async fn run(cluster: Cluster) {
 }
 
 async fn follow_peers(cluster: Cluster) {
-    let mut disk = cluster.peer_table().disk();
+    let mut disk = cluster.peer_table().disk.subscribe();
     let mut fetch = tokio::time::interval(FETCH_INTERVAL);
     fetch.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut draining = cluster.peer_table().draining();
+    let mut draining = cluster.peer_table().draining.subscribe();
     let mut balance_at = Instant::now() + BALANCE_INTERVAL;
     loop {
         tokio::select! {
@@ -183,7 +183,7 @@ async fn balance_shard(cluster: &Cluster, shard: &Shard, drains: bool) {
     }
     let mut voters = voters(cluster, shard, drains, yields);
     let drains = drains || yields;
-    let home = cluster.home_of(shard.id());
+    let home = cluster.leading_region(shard.id());
     let (number, home) = (shard.id().get(), home.as_deref());
     let planned = cluster.topology().leaders.get(&number).copied();
     let position = planned.and_then(|it| position_of(it, home, &voters));

@@ -1,7 +1,7 @@
 //! The last reported state of each coordinator. It is kept in memory and refreshed once a second.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use meson_artifacts::Sight;
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::copies::MissingCopies;
 use super::history::{History, Outage, RUNBOOK};
 use super::stall::DiskState;
+use crate::foundation::lock;
 use crate::foundation::options::Addresses;
 
 /// A coordinator that did not report its state for this time counts as down. The length of a read lease depends on it.
@@ -106,14 +107,16 @@ impl Lead {
 }
 
 /// The states of the other coordinators, and some states of this one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PeerTable {
     peers: Mutex<BTreeMap<NodeId, Entry>>,
     absent: Mutex<BTreeMap<NodeId, Absence>>,
     /// Counts changes of shard leaders.
-    leader_changes: watch::Sender<u64>,
-    draining: watch::Sender<bool>,
-    disk: watch::Sender<DiskState>,
+    pub(super) leader_changes: watch::Sender<u64>,
+    /// Whether this coordinator is draining.
+    pub(super) draining: watch::Sender<bool>,
+    /// The disk of this coordinator.
+    pub(super) disk: watch::Sender<DiskState>,
     version: watch::Sender<Option<ClusterVersion>>,
 }
 
@@ -144,29 +147,9 @@ pub(crate) struct Peer {
 }
 
 impl PeerTable {
-    pub(super) fn new() -> Self {
-        Self {
-            peers: Mutex::default(),
-            absent: Mutex::default(),
-            leader_changes: watch::Sender::new(0),
-            draining: watch::Sender::new(false),
-            disk: watch::Sender::default(),
-            version: watch::Sender::new(None),
-        }
-    }
-
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Entry>> {
-        // A panic while the lock was held leaves valid entries.
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn absent(&self) -> MutexGuard<'_, BTreeMap<NodeId, Absence>> {
-        self.absent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stores the history of a coordinator that has refused to report its state.
     pub(super) fn update_absence(&self, node: NodeId, history: &[u8]) {
-        let (mut absent, reported) = (self.absent(), Instant::now());
+        let (mut absent, reported) = (lock(&self.absent), Instant::now());
         let before = absent.remove(&node);
         let (outage, from) = match Outage::decode(history) {
             Some(outage) => (outage, reported),
@@ -186,12 +169,12 @@ impl PeerTable {
             },
         );
         drop(absent);
-        self.peers().remove(&node);
+        lock(&self.peers).remove(&node);
     }
 
     /// Returns the coordinators that run, but are out of service.
     pub(crate) fn outages(&self) -> BTreeMap<NodeId, Outage> {
-        let mut absent = self.absent();
+        let mut absent = lock(&self.absent);
         absent.retain(|_, it| it.reported.elapsed() <= EXPIRES_AFTER);
         let counted = absent.iter().filter(|(_, it)| it.from <= it.reported);
         counted
@@ -206,8 +189,8 @@ impl PeerTable {
             signed(state.clock.since(own_clock)) - signed(own_clock.since(state.clock));
         let differs = |ahead_ms: i64| ahead_ms.unsigned_abs() > MAX_CLOCK_DIFFERENCE_MS;
         let now = Instant::now();
-        self.absent().remove(&node);
-        let mut peers = self.peers();
+        lock(&self.absent).remove(&node);
+        let mut peers = lock(&self.peers);
         let old = peers.get(&node);
         let up_since = match old {
             Some(old) if now.duration_since(old.reported) <= EXPIRES_AFTER => old.up_since,
@@ -235,20 +218,22 @@ impl PeerTable {
 
     /// Returns whether a coordinator is up, and its disk is not stalled.
     pub(super) fn works(&self, node: NodeId) -> bool {
-        self.peers().get(&node).is_some_and(|it| {
+        lock(&self.peers).get(&node).is_some_and(|it| {
             it.reported.elapsed() <= EXPIRES_AFTER && it.state.disk != DiskState::Stalled
         })
     }
 
     /// Returns whether the last report of any coordinator has a disk below the reserve.
     pub(super) fn has_low_space(&self) -> bool {
-        self.peers().values().any(|it| it.state.low_space.is_some())
+        lock(&self.peers)
+            .values()
+            .any(|it| it.state.low_space.is_some())
     }
 
     /// Returns a coordinator. `None`: it is down or unknown.
     pub(crate) fn get(&self, node: NodeId) -> Option<Peer> {
         let now = Instant::now();
-        let peers = self.peers();
+        let peers = lock(&self.peers);
         let entry = peers.get(&node)?;
         (now.duration_since(entry.reported) <= EXPIRES_AFTER).then(|| Peer {
             state: entry.state.clone(),
@@ -260,33 +245,20 @@ impl PeerTable {
     /// Returns the coordinator that reports to lead a shard in the latest term.
     pub(crate) fn leader_of(&self, shard: ShardId) -> Option<(NodeId, Lead)> {
         let now = Instant::now();
-        self.peers()
+        lock(&self.peers)
             .iter()
             .filter(|(_, entry)| now.duration_since(entry.reported) <= EXPIRES_AFTER)
-            .filter(|(_, entry)| entry.state.leads.contains(&shard.get()))
-            .map(|(node, entry)| {
-                (
-                    *node,
-                    entry
-                        .state
-                        .details
-                        .get(&shard.get())
-                        .cloned()
-                        .unwrap_or_default(),
-                )
+            .filter_map(|(node, entry)| {
+                Some((*node, entry.state.details.get(&shard.get())?.clone()))
             })
             .max_by_key(|(_, lead)| lead.term)
     }
 
     /// Returns whether a leader has reported that it reaches no majority of a shard.
     pub(crate) fn lacks_majority(&self, leader: NodeId, shard: ShardId) -> bool {
-        self.peers()
+        lock(&self.peers)
             .get(&leader)
             .is_some_and(|it| it.state.without_majority.contains(&shard.get()))
-    }
-
-    pub(super) fn leader_changes(&self) -> watch::Receiver<u64> {
-        self.leader_changes.subscribe()
     }
 
     /// Returns the lowest cluster version of the shards with a replica here. `None`: not read yet.
@@ -298,30 +270,8 @@ impl PeerTable {
         self.version.send_replace(version);
     }
 
-    /// Watches the disk of this coordinator.
-    pub(super) fn disk(&self) -> watch::Receiver<DiskState> {
-        self.disk.subscribe()
-    }
-
     pub(crate) fn is_stalled(&self) -> bool {
         *self.disk.borrow() == DiskState::Stalled
-    }
-
-    pub(super) fn set_disk(&self, state: DiskState) {
-        self.disk.send_replace(state);
-    }
-
-    /// Watches whether this coordinator is draining.
-    pub(super) fn draining(&self) -> watch::Receiver<bool> {
-        self.draining.subscribe()
-    }
-
-    pub(super) fn set_draining(&self, on: bool) {
-        self.draining.send_if_modified(|draining| {
-            let changed = *draining != on;
-            *draining = on;
-            changed
-        });
     }
 }
 

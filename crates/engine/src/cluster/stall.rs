@@ -69,13 +69,13 @@ pub(super) async fn watch(cluster: &Cluster) {
     let (mut detector, mut looks) = (Detector::default(), tokio::time::interval(LOOK_EVERY));
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The job may restart during a stall.
-    detector.state = *cluster.peer_table().disk().borrow();
+    detector.state = *cluster.peer_table().disk.borrow();
     loop {
         looks.tick().await;
         let pending = cluster.consensus().pending_write();
         let (before, now) = (detector.state, detector.look(pending));
         if before != now {
-            cluster.peer_table().set_disk(now);
+            cluster.peer_table().disk.send_replace(now);
             if now == DiskState::Stalled {
                 tracing::error!(problem = STALLED, "this node makes no progress");
             } else if before == DiskState::Stalled {

@@ -1,4 +1,4 @@
-//! Selects the node that works for one which lacks a store.
+//! Selects the node that works for one which lacks a store or a spool.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use meson_consensus::NodeId;
 
 use super::{Cluster, other_nodes};
 
-type Sights = BTreeMap<String, Sight>;
+pub(super) type Sights = BTreeMap<String, Sight>;
 
 /// Returns whether `other` has a store that `own` lacks, and lacks no further one. So no node gets its own work back.
 fn has_more(other: &Sights, own: &Sights) -> bool {
@@ -21,7 +21,15 @@ impl Cluster {
     /// Leaves out retired stores.
     pub(super) fn own_sights(&self) -> Sights {
         let open = self.stores().iter().filter(|it| !it.is_closed());
-        open.map(|it| (it.section(), it.sight())).collect()
+        let mut all = self.inner.spools.borrow().clone();
+        all.extend(open.map(|it| (it.section(), it.sight())));
+        all
+    }
+
+    pub(crate) fn set_spool_sight(&self, section: &str, sight: Sight) {
+        self.inner
+            .spools
+            .send_modify(|all| drop(all.insert(section.to_owned(), sight)));
     }
 
     pub(crate) fn lacks_store(&self) -> bool {
@@ -56,14 +64,18 @@ impl Cluster {
         fitting.min().map(|(_, other)| other)
     }
 
-    /// Returns a problem for each store that another node lacks.
+    /// Returns a problem for each spool that a node lacks, and for each store that another node lacks.
     pub(super) fn peers_without_store(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        for node in other_nodes(self) {
-            let (_, sights) = self.sights_of(node).unwrap_or_default();
+        let own = (
+            self.consensus().node_id(),
+            self.inner.spools.borrow().clone(),
+        );
+        let of_other = |node| (node, self.sights_of(node).unwrap_or_default().1);
+        for (node, sights) in other_nodes(self).into_iter().map(of_other).chain([own]) {
             let missing = sights.into_iter().filter(|(_, it)| it.is_missing());
             problems.extend(missing.map(|(section, _)| format!(
-                "node {node} does not see the cluster's [{section}], and writes nothing there; mount the store on that node, or correct its `url`; `mesond check` there has the details"
+                "node {node} does not see the cluster's [{section}], and writes nothing there; mount it on that node, or correct its settings; `mesond check` there has the details"
             )));
         }
         problems

@@ -9,6 +9,19 @@ use meson_protocol::token::DataPlace;
 
 use super::{Cluster, other_nodes};
 
+/// Returns the regions without a working member. A region `with_store` may have had members if the cluster `has_removed` some.
+fn lost_regions<'a>(
+    members: impl Iterator<Item = (&'a str, bool)>,
+    with_store: &'a [String],
+    has_removed: bool,
+) -> BTreeSet<&'a str> {
+    let (up, down): (Vec<_>, Vec<_>) = members.partition(|it| it.1);
+    let former = with_store.iter().filter(|_| has_removed);
+    let all = down.iter().map(|it| it.0).chain(former.map(String::as_str));
+    all.filter(|region| up.iter().all(|it| it.0 != *region))
+        .collect()
+}
+
 impl Cluster {
     pub(crate) fn stores(&self) -> &[Store] {
         self.options().stores.as_ref().map_or(&[], Stores::all)
@@ -106,10 +119,11 @@ impl Cluster {
     /// Returns whether each store that is down was lost together with all coordinators of a region that uses it.
     pub(crate) fn has_lost_stores_with_regions(&self, stores: &Stores) -> bool {
         let members = self.consensus().members().borrow().clone();
-        let mut lost = BTreeSet::from_iter(members.values().map(|it| &it.region));
-        for (_, member) in members.iter().filter(|(node, _)| self.is_up(**node)) {
-            lost.remove(&member.region);
-        }
+        let members = members
+            .iter()
+            .map(|(node, it)| (&*it.region, self.is_up(*node)));
+        let with_store = self.regions_with_store();
+        let lost = lost_regions(members, &with_store, !self.topology().removed.is_empty());
         let mut down = stores
             .all()
             .iter()
@@ -121,4 +135,18 @@ impl Cluster {
                     .any(|it| stores.open_for(it).region == store.region)
             })
     }
+}
+
+#[test]
+fn region_stays_lost_after_the_removal_of_its_members() {
+    let stores = ["eu", "us"].map(str::to_owned);
+    let lost = |members: &[(&'static str, bool)], has_removed| {
+        Vec::from_iter(lost_regions(members.iter().copied(), &stores, has_removed))
+    };
+    assert_eq!(
+        lost(&[("eu", false), ("us", true), ("us", false)], false),
+        ["eu"]
+    );
+    assert_eq!(lost(&[("us", true), ("us", false)], true), ["eu"]);
+    assert!(lost(&[("us", true)], false).is_empty());
 }

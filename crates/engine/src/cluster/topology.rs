@@ -169,6 +169,7 @@ impl Cluster {
         let mut problems = Vec::from_iter(self.lacking_replicas().into_iter().map(|it| it.0));
         problems.extend(self.store_problems());
         problems.extend(self.peers_without_store());
+        problems.extend(self.unserved_pools());
         problems.extend(self.setting_problems());
         problems.extend(self.address_problems());
         if !self.options().is_drill {

@@ -1,9 +1,11 @@
 //! Clocks for wall time. Timers use tokio's time. A simulator can control both.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use meson_core::clock::Clock;
 use meson_core::units::{Duration, Timestamp};
+
+use super::lock;
 
 /// A clock that is set once and then follows tokio's time.
 #[derive(Debug, Clone, Copy)]
@@ -83,16 +85,11 @@ impl SteadyClock {
 
     /// Jumps to a time, which may be earlier.
     pub(super) fn set(&self, now: Timestamp) {
-        *self.state() = State::at(now);
+        *lock(&self.state) = State::at(now);
     }
 
     pub(super) fn follow(&self, goal: Goal) {
-        self.state().goal = goal;
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // A panic while the lock was held leaves a valid state.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state).goal = goal;
     }
 }
 
@@ -110,7 +107,7 @@ impl State {
 
 impl Clock for SteadyClock {
     fn now(&self) -> Timestamp {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let elapsed = state.read_at.elapsed();
         let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let mut now_us = state.shown_us.saturating_add(elapsed_us);
@@ -129,22 +126,17 @@ impl Clock for SteadyClock {
                     "the machine's clock jumped; adjusting slowly"
                 );
             }
-            now_us = towards(now_us, goal_us, elapsed_us / 10);
+            let step_us = elapsed_us / 10;
+            now_us = goal_us.clamp(
+                now_us.saturating_sub(step_us),
+                now_us.saturating_add(step_us),
+            );
             state.differs = differs;
             state.shown_us = now_us;
             state.read_at += std::time::Duration::from_micros(elapsed_us);
         }
         state.latest = state.latest.max(Timestamp(now_us / 1_000));
         state.latest
-    }
-}
-
-/// Returns `from` moved by at most `step` in the direction of `goal`.
-fn towards(from: u64, goal: u64, step: u64) -> u64 {
-    if goal > from {
-        goal.min(from.saturating_add(step))
-    } else {
-        goal.max(from.saturating_sub(step))
     }
 }
 

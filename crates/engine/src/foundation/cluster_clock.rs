@@ -12,7 +12,7 @@
 //! only to the time of a majority, for example after the machine was suspended.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use meson_consensus::{Members, NodeId};
@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::clock::{Goal, SteadyClock, TokioClock};
+use super::lock;
 
 /// Two clocks agree if they differ by less. The delay of an answer is part of the difference.
 const TOLERANCE_MS: u64 = 5_000;
@@ -102,17 +103,15 @@ impl ClusterClock {
 
     /// Takes the report of another member into account.
     pub(crate) fn hear(&self, node: NodeId, reading: Reading, members: &Members) {
-        self.state().heard.insert(node, (reading, Instant::now()));
+        lock(&self.state)
+            .heard
+            .insert(node, (reading, Instant::now()));
         self.steer(members);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Compares the clocks again. The machine's clock can also jump while no other node answers.
     pub(crate) fn steer(&self, members: &Members) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.heard.retain(|it, _| members.contains_key(it));
         if state.heard.is_empty() {
             return self.steady.follow(Goal::Machine);

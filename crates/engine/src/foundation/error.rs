@@ -117,7 +117,9 @@ pub enum EngineError {
         reason: String,
         remedy: String,
     },
-    #[error("run {run} already exists with a different definition or different parameters")]
+    #[error(
+        "run {run} already exists with a different definition, different parameters or different options"
+    )]
     RunExists { run: RunId },
     #[error("cannot {action} run {run}: it is {state}")]
     WrongState {
@@ -226,34 +228,17 @@ impl EngineError {
         }
     }
 
+    /// Returns the error for a workflow with one problem.
+    pub(crate) fn rejected(workflow: &str, problem: String) -> Self {
+        Self::Rejected {
+            workflow: workflow.to_owned(),
+            problems: vec![problem],
+        }
+    }
+
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
-        match self {
-            Self::RunNotFound { .. }
-            | Self::WorkflowNotFound { .. }
-            | Self::VersionNotFound { .. }
-            | Self::LimitNotFound { .. }
-            | Self::StepNotFound { .. }
-            | Self::PoolNotFound { .. }
-            | Self::IterationNotFound { .. }
-            | Self::ArtifactNotFound { .. }
-            | Self::BundleNotFound { .. }
-            | Self::TokenNotFound { .. }
-            | Self::SecretNotFound { .. } => ErrorKind::NotFound,
-            Self::Rejected { .. } | Self::BadInput { .. } | Self::DigestMismatch { .. } => {
-                ErrorKind::BadInput
-            }
-            Self::RunExists { .. }
-            | Self::WrongState { .. }
-            | Self::NodeTaken { .. }
-            | Self::ClusterVersion { .. }
-            | Self::TokenExists { .. } => ErrorKind::Conflict,
-            Self::TooLarge { .. } => ErrorKind::TooLarge,
-            Self::Unavailable { .. } | Self::Overloaded { .. } => ErrorKind::Unavailable,
-            Self::Timeout { .. } => ErrorKind::Timeout,
-            Self::Remote { kind, .. } => *kind,
-            Self::Internal { .. } => ErrorKind::Internal,
-        }
+        self.kind_and_code().0
     }
 
     /// Returns whether the same request can succeed later.
@@ -290,32 +275,36 @@ impl EngineError {
     /// A stable code for programs.
     #[must_use]
     pub fn code(&self) -> &str {
+        self.kind_and_code().1
+    }
+
+    fn kind_and_code(&self) -> (ErrorKind, &str) {
         match self {
-            Self::RunNotFound { .. } => "run_not_found",
-            Self::WorkflowNotFound { .. } => "workflow_not_found",
-            Self::VersionNotFound { .. } => "version_not_found",
-            Self::LimitNotFound { .. } => "limit_not_found",
-            Self::StepNotFound { .. } => "step_not_found",
-            Self::PoolNotFound { .. } => "pool_not_found",
-            Self::IterationNotFound { .. } => "iteration_not_found",
-            Self::ArtifactNotFound { .. } => "artifact_not_found",
-            Self::BundleNotFound { .. } => "bundle_not_found",
-            Self::Rejected { .. } => "workflow_rejected",
-            Self::BadInput { .. } => "bad_input",
-            Self::RunExists { .. } => "run_exists",
-            Self::WrongState { .. } => "wrong_state",
-            Self::TooLarge { .. } => "too_large",
-            Self::DigestMismatch { .. } => "digest_mismatch",
-            Self::Unavailable { .. } => "unavailable",
-            Self::Overloaded { cause, .. } => cause.code(),
-            Self::Timeout { .. } => "timeout",
-            Self::NodeTaken { .. } => "node_taken",
-            Self::ClusterVersion { .. } => CLUSTER_VERSION,
-            Self::TokenExists { .. } => "token_exists",
-            Self::TokenNotFound { .. } => "token_not_found",
-            Self::SecretNotFound { .. } => "secret_not_found",
-            Self::Remote { detail, .. } => &detail.code,
-            Self::Internal { .. } => "internal",
+            Self::RunNotFound { .. } => (ErrorKind::NotFound, "run_not_found"),
+            Self::WorkflowNotFound { .. } => (ErrorKind::NotFound, "workflow_not_found"),
+            Self::VersionNotFound { .. } => (ErrorKind::NotFound, "version_not_found"),
+            Self::LimitNotFound { .. } => (ErrorKind::NotFound, "limit_not_found"),
+            Self::StepNotFound { .. } => (ErrorKind::NotFound, "step_not_found"),
+            Self::PoolNotFound { .. } => (ErrorKind::NotFound, "pool_not_found"),
+            Self::IterationNotFound { .. } => (ErrorKind::NotFound, "iteration_not_found"),
+            Self::ArtifactNotFound { .. } => (ErrorKind::NotFound, "artifact_not_found"),
+            Self::BundleNotFound { .. } => (ErrorKind::NotFound, "bundle_not_found"),
+            Self::Rejected { .. } => (ErrorKind::BadInput, "workflow_rejected"),
+            Self::BadInput { .. } => (ErrorKind::BadInput, "bad_input"),
+            Self::RunExists { .. } => (ErrorKind::Conflict, "run_exists"),
+            Self::WrongState { .. } => (ErrorKind::Conflict, "wrong_state"),
+            Self::TooLarge { .. } => (ErrorKind::TooLarge, "too_large"),
+            Self::DigestMismatch { .. } => (ErrorKind::BadInput, "digest_mismatch"),
+            Self::Unavailable { .. } => (ErrorKind::Unavailable, "unavailable"),
+            Self::Overloaded { cause, .. } => (ErrorKind::Unavailable, cause.code()),
+            Self::Timeout { .. } => (ErrorKind::Timeout, "timeout"),
+            Self::NodeTaken { .. } => (ErrorKind::Conflict, "node_taken"),
+            Self::ClusterVersion { .. } => (ErrorKind::Conflict, CLUSTER_VERSION),
+            Self::TokenExists { .. } => (ErrorKind::Conflict, "token_exists"),
+            Self::TokenNotFound { .. } => (ErrorKind::NotFound, "token_not_found"),
+            Self::SecretNotFound { .. } => (ErrorKind::NotFound, "secret_not_found"),
+            Self::Remote { kind, detail } => (*kind, detail.code.as_str()),
+            Self::Internal { .. } => (ErrorKind::Internal, "internal"),
         }
     }
 
@@ -356,7 +345,7 @@ impl EngineError {
             }
             Self::Rejected { .. } => "correct the file, and run or deploy it again; `mesonctl check` finds the problems that do not depend on the cluster".to_owned(),
             Self::RunExists { .. } => {
-                "choose another id, or submit the run without an id".to_owned()
+                "choose another key or id, or submit the run without one".to_owned()
             }
             Self::BadInput { remedy, .. } => remedy.clone(),
             Self::WrongState { remedy, .. } | Self::TooLarge { remedy, .. } => (*remedy).to_owned(),

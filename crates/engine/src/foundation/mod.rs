@@ -25,8 +25,15 @@ pub(crate) mod shape_error;
 pub(crate) mod supervision;
 pub(crate) mod topology;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 /// Lets an `async fn` return a `BoxFuture`. Each public one has this attribute, unless it is generic.
 ///
 /// Otherwise each crate that calls the function would compile it again, with all futures and decoders that it uses.
 /// A few private functions have it too: the compiler would prove for each of their many callers that the whole future is `Send`.
 pub(crate) use async_recursion::async_recursion as boxed;
+
+/// Locks a mutex even if it is poisoned. Use it where a panic while the lock is held leaves a valid state.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

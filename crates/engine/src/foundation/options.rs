@@ -15,6 +15,7 @@ use meson_core::run::view::Prices;
 use meson_core::units;
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::SharedSettings;
+use meson_protocol::serving::Address;
 use meson_protocol::token::ClusterSecret;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use serde::{Deserialize, Serialize};
@@ -69,6 +70,10 @@ pub struct EngineOptions {
     pub addresses: Option<Addresses>,
     /// By pool.
     pub prices: BTreeMap<String, Prices>,
+    /// By pool. Each node can serve the others.
+    pub pool_addresses: BTreeMap<String, Address>,
+    /// By pool, the shared folders that this node needs to serve it.
+    pub spools: BTreeMap<String, PathBuf>,
     /// The topology with which this node starts. `None`: all shards form one group.
     pub topology: Option<Topology>,
     /// The groups in the configuration, to report a difference from the topology. `None`: it has none.
@@ -297,6 +302,8 @@ impl EngineOptions {
             traces: None,
             brokers: None,
             prices: BTreeMap::new(),
+            pool_addresses: BTreeMap::new(),
+            spools: BTreeMap::new(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             newest_version: ClusterVersion::NEWEST,
             default_pool: "default".to_owned(),

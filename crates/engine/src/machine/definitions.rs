@@ -4,13 +4,14 @@
 //! caches.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use meson_core::definition::Definition;
 use meson_core::run::{Plan, Records, calls, journal};
 use sha2::{Digest, Sha256};
 
 use crate::foundation::error::EngineError;
+use crate::foundation::lock;
 
 /// Returns the SHA-256 digest of `bytes`, as `sha256:` and 64 hexadecimal digits.
 #[must_use]
@@ -97,7 +98,7 @@ impl Definitions {
 
     /// Returns the definition with this digest, if it is in the cache.
     pub(crate) fn cached(&self, digest: &str) -> Option<Arc<Plan>> {
-        let mut cache = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.inner);
         cache.tick += 1;
         let tick = cache.tick;
         let (used, plan) = cache.plans.get_mut(digest)?;
@@ -106,7 +107,7 @@ impl Definitions {
     }
 
     pub(crate) fn insert(&self, digest: &str, plan: Arc<Plan>) {
-        let mut cache = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.inner);
         cache.tick += 1;
         let tick = cache.tick;
         cache.plans.insert(digest.to_owned(), (tick, plan));

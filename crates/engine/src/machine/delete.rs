@@ -21,7 +21,7 @@ use super::command::{ArtifactEntry, Deleted, Deletion, Response, decode};
 use super::keys::{self, RunKeys};
 use super::runs::read_status;
 use super::stored::read_header;
-use super::{Fault, profiles};
+use super::{Fault, profiles, stores};
 
 /// Deletes at most `budget` keys, and a few more in the indexes.
 pub(super) fn delete(
@@ -141,14 +141,8 @@ fn delete_idle(tx: &mut Transaction<'_>, digest: &str, budget: &mut usize) -> De
     if tx.get(&mark).is_none() {
         return Deleted::InUse;
     }
-    let pieces: Vec<Bytes> = tx
-        .scan(&keys::bundle_pieces(digest))
-        .map(|(key, _)| key)
-        .collect();
-    *budget = budget.saturating_sub(pieces.len() + 1);
-    for key in pieces {
-        tx.delete(key);
-    }
+    let pieces = stores::drop_pieces(tx, digest);
+    *budget = budget.saturating_sub(pieces + 1);
     for key in [keys::bundle_meta(digest), keys::definition(digest), mark] {
         if tx.get(&key).is_some() {
             tx.delete(key);

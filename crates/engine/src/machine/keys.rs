@@ -47,6 +47,7 @@ fn join(prefix: &str, name: &str) -> Vec<u8> {
 }
 
 pub(crate) const VERSION: &[u8] = b"version";
+pub(crate) const RUNS: &[u8] = b"run/";
 pub(crate) const ACTIVE: &[u8] = b"act/";
 pub(crate) const STUCK: &[u8] = b"stk/";
 pub(crate) const BY_TIME: &[u8] = b"new/";
@@ -67,14 +68,15 @@ pub(crate) const PROFILE_USES: &[u8] = b"usage-day/";
 pub(crate) const NEW_ARTIFACTS: &str = "new-artifact/";
 
 /// Keys that change when a run is created, ends, continues or gets stuck, and when a registered
-/// workflow changes. The event stream follows them. So a new state of runs must change one of them.
-const ANNOUNCED: [&[u8]; 3] = [ACTIVE, STUCK, b"entry/workflow/"];
+/// workflow or one of its backfills changes. The event stream follows them. So a new state of runs must change one of them.
+const ANNOUNCED: [&[u8]; 4] = [ACTIVE, STUCK, b"entry/workflow/", b"entry/backfill/"];
 
 /// Indexes and queues that a new leader reads, and whose keys are deleted all the time.
 pub(super) const SHORT_LIVED: &[&[u8]] = &[
     ACTIVE,
     STUCK,
     DELETED,
+    b"entry/backfill/",
     b"entry/cause/",
     b"entry/delivery/",
     b"entry/limit/",
@@ -114,19 +116,12 @@ pub(crate) struct RunKeys {
 
 impl RunKeys {
     pub(crate) fn new(run: &RunId) -> Self {
-        let mut prefix = Vec::with_capacity(run.as_str().len() + 5);
-        prefix.extend_from_slice(b"run/");
-        prefix.extend_from_slice(run.as_str().as_bytes());
-        prefix.push(0);
+        let prefix = [RUNS, run.as_str().as_bytes(), &[0]].concat();
         Self { prefix }
     }
 
     fn with(&self, kind: u8, rest: &[u8]) -> Vec<u8> {
-        let mut key = Vec::with_capacity(self.prefix.len() + 1 + rest.len());
-        key.extend_from_slice(&self.prefix);
-        key.push(kind);
-        key.extend_from_slice(rest);
-        key
+        [&self.prefix[..], &[kind], rest].concat()
     }
 
     /// The common prefix of all keys of the run.

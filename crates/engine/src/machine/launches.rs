@@ -85,17 +85,8 @@ impl Reader {
                 if let Some((instance, attempt, detail)) = select(entry.event)
                     && let Some(step) = plan.step(instance.node)
                 {
-                    let (run, step, path) = (run.clone(), step.name.clone(), instance.path);
-                    found.push((
-                        TaskId {
-                            run,
-                            step,
-                            path,
-                            attempt,
-                            rank: 0,
-                        },
-                        detail,
-                    ));
+                    let task = TaskId::of_attempt(run, &step.name, &instance.path, attempt);
+                    found.push((task, detail));
                 }
             }
         }

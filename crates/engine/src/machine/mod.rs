@@ -92,7 +92,7 @@ pub(crate) use self::keys::Announced;
 pub use self::migration::positional::Positional;
 pub(crate) use self::propose::{begin, propose};
 pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};
-pub(crate) use self::runs::Generation;
+pub(crate) use self::runs::{Generation, same_request};
 pub(crate) use self::stored::codec;
 pub(crate) use self::tables::Stored;
 pub use self::version::stored_version;

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use meson_consensus::Transaction;
 use meson_core::automation::news::{News, NewsEvent, Source};
-use meson_core::run::{RunHeader, RunStatus};
+use meson_core::run::{RunHeader, RunState, RunStatus};
 
 use super::command::{ArtifactEntry, encode};
 use super::keys;
@@ -17,11 +17,16 @@ const KEPT: u64 = 50_000;
 
 /// Adds the end of a run, if its workflow is registered. Other runs are tests, or steps of runs.
 pub(super) fn run_ended(tx: &mut Transaction<'_>, header: &RunHeader, status: &RunStatus) {
+    let context = header.context.as_deref();
+    if status.state == RunState::Succeeded && context.is_some_and(|it| it.is_quiet) {
+        return;
+    }
     if let (Some(at), Some(_)) = (status.finished_at, header.version) {
         let event = NewsEvent::RunEnded {
             run: header.id.clone(),
             workflow: header.workflow.clone(),
             state: status.state.name().to_owned(),
+            time: context.map(|_| header.time()),
         };
         let source = has_owners(tx).then(|| Source {
             owner: header.owner.clone(),

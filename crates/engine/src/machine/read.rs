@@ -11,7 +11,8 @@ use meson_core::automation::news::News;
 use meson_core::ids::{self, IterPath, RunId};
 use meson_core::owner::Owner;
 use meson_core::run::{
-    MemoryRecords, Plan, Record, RecordKey, Records, RunEvent, RunHeader, RunStatus, Scan,
+    MemoryRecords, Plan, Record, RecordKey, Records, RecordsMut, Replica, RunEvent, RunHeader,
+    RunStatus, Scan,
 };
 use meson_core::sizing::Profile;
 use meson_core::units::{Duration, Timestamp};
@@ -30,7 +31,7 @@ use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 
 /// Records loaded at a time. Then other actors on the thread may run.
-const LOAD_PAGE: usize = 1_024;
+const LOAD_PAGE: usize = 256;
 
 /// Profiles returned for a workflow, including steps of earlier versions.
 const PROFILES: usize = 4_096;
@@ -176,11 +177,19 @@ impl Reader {
         header: &RunHeader,
         cache: &Definitions,
     ) -> Result<Arc<Plan>, EngineError> {
+        cache.with_callees(self.submitted(header, cache)?, &self.records(&header.id))
+    }
+
+    /// Returns the definition with which a run was created.
+    pub(crate) fn submitted(
+        &self,
+        header: &RunHeader,
+        cache: &Definitions,
+    ) -> Result<Arc<Plan>, EngineError> {
         let digest = &header.definition;
-        let submitted = cache.get(digest, || {
+        cache.get(digest, || {
             self.view.get(&keys::definition(digest)).map_err(read_error)
-        })?;
-        cache.with_callees(submitted, &self.records(&header.id))
+        })
     }
 
     /// Returns the plan of a run that must exist.
@@ -219,13 +228,18 @@ impl Reader {
             .collect()
     }
 
-    /// Loads all records of a run.
-    pub(crate) async fn all_records(&self, run: &RunId) -> Result<MemoryRecords, EngineError> {
+    /// Loads all records of a run. Those with large values stay in the replica of `shard`, from which this reader must be.
+    pub(crate) async fn all_records(
+        &self,
+        shard: &Shard,
+        run: &RunId,
+    ) -> Result<MemoryRecords, EngineError> {
         #[cfg(test)]
         LOADED.lock().map_err(codec)?.push(run.clone());
         let keys = RunKeys::new(run);
         let prefix = keys.records();
-        let mut records = Vec::new();
+        let (shard, run) = (shard.clone(), run.clone());
+        let mut records = MemoryRecords::of_replica(Arc::new(RunReplica { shard, run }));
         let mut from: Option<Vec<u8>> = None;
         loop {
             let page = self
@@ -236,13 +250,14 @@ impl Reader {
                 let key = keys
                     .read_record(key)
                     .ok_or_else(|| codec("invalid key of a record"))?;
-                records.push((key, Record::decode(value).map_err(codec)?));
+                records.put(key, Record::decode(value).map_err(codec)?);
+                records.release();
             }
             match page.last() {
                 Some((last, _)) if page.len() == LOAD_PAGE => {
                     from = Some([&last[..], &[0]].concat());
                 }
-                _ => return Ok(records.into_iter().collect()),
+                _ => return Ok(records),
             }
             tokio::task::yield_now().await;
         }
@@ -301,6 +316,25 @@ impl Reader {
         self.newest_first(&keys::runs_of(workflow), after, limit, |at, run, _| {
             (at, run)
         })
+    }
+
+    /// Returns the runs whose ids are between these texts, without `to`. Some may be partly deleted.
+    pub(crate) fn runs_between(&self, from: &str, to: &str) -> Result<Vec<RunId>, EngineError> {
+        let (mut runs, mut next) = (Vec::new(), [keys::RUNS, from.as_bytes()].concat());
+        let first = |from: &[u8]| self.view.iter(keys::RUNS, Some(from)).next();
+        while let Some(item) = first(&next) {
+            let (key, _) = item.map_err(read_error)?;
+            let id = key[keys::RUNS.len()..]
+                .split(|it| *it == 0)
+                .next()
+                .unwrap_or_default();
+            if id >= to.as_bytes() {
+                break;
+            }
+            runs.extend(String::from_utf8_lossy(id).parse::<RunId>());
+            next = [keys::RUNS, id, &[1]].concat();
+        }
+        Ok(runs)
     }
 
     /// Returns a page of an index of runs by time, after a key. `item` gets the time, the run and the value of each key.
@@ -690,6 +724,30 @@ impl Reader {
 pub(crate) struct RunRecords<'v> {
     view: &'v View,
     keys: RunKeys,
+}
+
+/// The newest records of a run on this coordinator.
+struct RunReplica {
+    shard: Shard,
+    run: RunId,
+}
+
+impl std::fmt::Debug for RunReplica {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "replica of {}", self.run)
+    }
+}
+
+impl Replica for RunReplica {
+    /// Crashes the actor, because it must not decide without the record.
+    fn committed(&self, key: &RecordKey) -> Record {
+        let view = self.shard.read_local().map_err(read_error);
+        match view.and_then(|it| Reader::of_view(it).record(&RunKeys::new(&self.run), key)) {
+            Ok(Some(record)) => record,
+            Ok(None) => meson_actors::crash(format!("run {} has lost a record", self.run)),
+            Err(error) => meson_actors::crash(error.to_string()),
+        }
+    }
 }
 
 impl Records for RunRecords<'_> {

@@ -114,7 +114,7 @@ pub(super) fn read_retention(stored: &[u8]) -> Option<Duration> {
 }
 
 /// Returns whether a request to create a run is the repetition of an earlier one.
-fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
+pub(crate) fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
     let RunHeader {
         id,
         workflow,
@@ -130,6 +130,7 @@ fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
         scheduled_at,
         breakpoints,
         from,
+        context,
         // These may change between two identical requests.
         code: _,
         learned: _,
@@ -155,6 +156,8 @@ fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
         && *scheduled_at == again.scheduled_at
         && *breakpoints == again.breakpoints
         && *from == again.from
+        && context.as_ref().and_then(|it| it.key.as_ref())
+            == again.context.as_ref().and_then(|it| it.key.as_ref())
 }
 
 /// Appends events to the history of a run and updates its records. Changes nothing if a part of it

@@ -124,14 +124,17 @@ pub(super) fn put_bundle_piece(
     Ok(Response::Done)
 }
 
-fn drop_pieces(tx: &mut Transaction<'_>, digest: &str) {
+/// Deletes all pieces of a bundle, and returns their number.
+pub(super) fn drop_pieces(tx: &mut Transaction<'_>, digest: &str) -> usize {
     let keys: Vec<Bytes> = tx
         .scan(&keys::bundle_pieces(digest))
         .map(|(key, _)| key)
         .collect();
+    let count = keys.len();
     for key in keys {
         tx.delete(key);
     }
+    count
 }
 
 /// Registers a node number for a data directory. If a node lost its data, it has also lost its

@@ -39,6 +39,7 @@ pub(super) async fn reader(shard: &Shard) -> Reader {
 
 pub(super) fn header(id: &str, at: u64) -> Box<RunHeader> {
     Box::new(RunHeader {
+        context: None,
         id: id.parse().unwrap(),
         workflow: "w".to_owned(),
         definition: "sha256:00".to_owned(),

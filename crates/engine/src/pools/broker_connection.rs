@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use actix::prelude::*;
 use meson_broker::BrokerLink;
-use meson_broker::messages::{Acknowledge, Adopt, Confirm, Enqueue, Kill, Signal, Unheard};
+use meson_broker::messages::{Adopt, Enqueue, Kill, Signal, Unheard};
 use meson_consensus::{FrameSource, FrameStream, NodeId};
 use tokio::sync::{oneshot, watch};
 
@@ -116,18 +116,7 @@ async fn forward(
             };
             window.pass(&link.enqueue, enqueue).await;
         }
-        ToBroker::Confirm {
-            task,
-            agents,
-            payload,
-        } => {
-            let confirm = Confirm {
-                task,
-                agents,
-                payload,
-            };
-            window.pass(&link.confirm, confirm).await;
-        }
+        ToBroker::Confirm(confirm) => window.pass(&link.confirm, confirm).await,
         ToBroker::Adopt {
             task,
             agent,
@@ -151,10 +140,7 @@ async fn forward(
             };
             window.pass(&link.kill, kill).await;
         }
-        ToBroker::Acknowledge { task, agent, uuid } => {
-            let acknowledge = Acknowledge { task, agent, uuid };
-            window.pass(&link.acknowledge, acknowledge).await;
-        }
+        ToBroker::Acknowledge(acknowledge) => window.pass(&link.acknowledge, acknowledge).await,
         ToBroker::Unheard { task } => {
             let unheard = Unheard { task, observer };
             window.pass(&link.unheard, unheard).await;

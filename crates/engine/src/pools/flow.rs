@@ -150,7 +150,7 @@ impl Window {
 mod tests {
     use actix::{Actor, Context, Handler};
     use futures::FutureExt;
-    use meson_broker::messages::Signal;
+    use meson_broker::messages::{Acknowledge, Signal};
 
     use super::*;
     use crate::pools::messages::{FromBroker, ToBroker};
@@ -183,10 +183,12 @@ mod tests {
     #[test]
     fn repeated_requests_wait_once_and_in_order() {
         let (backlog, task) = (Backlog::new(), task("gang-1", 0));
-        let acknowledge = |id| ToBroker::Acknowledge {
-            task: task.clone(),
-            agent: "a".into(),
-            uuid: vec![id],
+        let acknowledge = |id| {
+            ToBroker::Acknowledge(Acknowledge {
+                task: task.clone(),
+                agent: "a".into(),
+                uuid: vec![id],
+            })
         };
         let round = [
             kill(task.member(1)),

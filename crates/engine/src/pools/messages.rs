@@ -5,8 +5,7 @@
 
 use std::mem::discriminant;
 
-use bytes::Bytes;
-use meson_broker::messages::Signal;
+use meson_broker::messages::{Acknowledge, Confirm, Signal};
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
 use meson_core::run::Allocation;
@@ -35,11 +34,7 @@ pub(crate) enum Opening {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum ToBroker {
     Enqueue(Box<Request>),
-    Confirm {
-        task: TaskId,
-        agents: Vec<Seat>,
-        payload: Bytes,
-    },
+    Confirm(Confirm),
     Adopt {
         task: TaskId,
         agent: Seat,
@@ -50,11 +45,7 @@ pub(super) enum ToBroker {
         task: TaskId,
         agent: Option<Seat>,
     },
-    Acknowledge {
-        task: TaskId,
-        agent: Seat,
-        uuid: Vec<u8>,
-    },
+    Acknowledge(Acknowledge),
     /// The attempt has no step actor on this coordinator any more.
     Unheard {
         task: TaskId,
@@ -91,10 +82,10 @@ impl Outgoing for ToBroker {
     fn task(&self) -> Option<&TaskId> {
         Some(match self {
             Self::Enqueue(request) => &request.task,
-            Self::Confirm { task, .. }
+            Self::Confirm(Confirm { task, .. })
             | Self::Adopt { task, .. }
             | Self::Kill { task, .. }
-            | Self::Acknowledge { task, .. }
+            | Self::Acknowledge(Acknowledge { task, .. })
             | Self::Unheard { task } => task,
         })
     }

@@ -102,7 +102,7 @@ async fn keep_connected(cluster: Cluster, pool: String, client: Addr<RemoteBroke
             () = cluster.topology_changes(&topology, |it| it.shard_of(&key)) => "the pool has another shard".to_owned(),
         };
         tracing::debug!(pool, reason, "connection to the remote broker closed");
-        if client.send(Disconnected).await.is_err() {
+        if client.send(ConnectionEvent::Closed).await.is_err() {
             return;
         }
         tokio::time::sleep(RECONNECT_AFTER).await;
@@ -142,7 +142,7 @@ async fn receive(
     out: Arc<Backlog<ToBroker>>,
     mut window: Window,
 ) -> String {
-    let signals = client.clone().recipient::<Received>();
+    let signals = client.clone().recipient::<ConnectionEvent>();
     let mut out = Some(out);
     loop {
         let frame = match source.next().await {
@@ -154,20 +154,20 @@ async fn receive(
             Ok(message) => message,
             Err(error) => return error.to_string(),
         };
-        // Waits for the actor, so the stream is read no faster than the signals are handled.
-        let sent = match message {
+        let event = match message {
             FromBroker::Up => match out.take() {
-                Some(out) => client.send(Connected(out)).await,
-                None => Ok(()),
+                Some(out) => ConnectionEvent::Opened(out),
+                None => continue,
             },
-            FromBroker::Session(is_open) => client.send(SessionChanged(is_open.into())).await,
-            FromBroker::NoAgents => client.send(SessionChanged(Session::NoAgents)).await,
+            FromBroker::Session(is_open) => ConnectionEvent::Session(is_open.into()),
+            FromBroker::NoAgents => ConnectionEvent::Session(Session::NoAgents),
             FromBroker::Signal(signal) => {
-                window.pass(&signals, Received(signal)).await;
-                Ok(())
+                window.pass(&signals, ConnectionEvent::Signal(signal)).await;
+                continue;
             }
         };
-        if sent.is_err() {
+        // Waits for the actor, so the stream is read no faster than the signals are handled.
+        if client.send(event).await.is_err() {
             return "the client stopped".to_owned();
         }
     }
@@ -175,20 +175,13 @@ async fn receive(
 
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Connected(Arc<Backlog<ToBroker>>);
-
-#[derive(Message)]
-#[rtype(result = "()")]
-struct Disconnected;
-
-/// Whether the broker has a session with the resource manager.
-#[derive(Message)]
-#[rtype(result = "()")]
-struct SessionChanged(Session);
-
-#[derive(Message)]
-#[rtype(result = "()")]
-struct Received(Signal);
+enum ConnectionEvent {
+    Opened(Arc<Backlog<ToBroker>>),
+    Closed,
+    /// Whether the broker has a session with the resource manager.
+    Session(Session),
+    Signal(Signal),
+}
 
 impl RemoteBroker {
     fn send(&self, message: ToBroker) {
@@ -204,43 +197,8 @@ impl RemoteBroker {
             self.observers.retain(|_, observer| observer.connected());
         }
     }
-}
 
-impl Handler<Connected> for RemoteBroker {
-    type Result = ();
-
-    fn handle(&mut self, Connected(out): Connected, ctx: &mut Context<Self>) {
-        self.out = Some(out);
-        let link = BrokerLink::to(&ctx.address());
-        self.brokers.publish_remote(&self.pool, Some(link));
-    }
-}
-
-impl Handler<Disconnected> for RemoteBroker {
-    type Result = ();
-
-    fn handle(&mut self, _: Disconnected, _: &mut Context<Self>) {
-        self.out = None;
-        // Step actors send their requests again when a broker is available.
-        self.observers.clear();
-        self.brokers.publish_remote(&self.pool, None);
-    }
-}
-
-impl Handler<SessionChanged> for RemoteBroker {
-    type Result = ();
-
-    fn handle(&mut self, SessionChanged(session): SessionChanged, _: &mut Context<Self>) {
-        if self.out.is_some() {
-            self.brokers.publish_remote_session(&self.pool, session);
-        }
-    }
-}
-
-impl Handler<Received> for RemoteBroker {
-    type Result = ();
-
-    fn handle(&mut self, Received(signal): Received, _: &mut Context<Self>) {
+    fn pass_on(&mut self, signal: Signal) {
         let attempt = signal.task().first();
         let observer = self.observers.get(&attempt);
         match observer.filter(|observer| observer.connected()) {
@@ -250,6 +208,31 @@ impl Handler<Received> for RemoteBroker {
                 self.observers.remove(&attempt);
                 self.send(ToBroker::Unheard { task });
             }
+        }
+    }
+}
+
+impl Handler<ConnectionEvent> for RemoteBroker {
+    type Result = ();
+
+    fn handle(&mut self, event: ConnectionEvent, ctx: &mut Context<Self>) {
+        match event {
+            ConnectionEvent::Opened(out) => {
+                self.out = Some(out);
+                let link = BrokerLink::from(ctx.address());
+                self.brokers.publish_remote(&self.pool, Some(link));
+            }
+            ConnectionEvent::Closed => {
+                self.out = None;
+                // Step actors send their requests again when a broker is available.
+                self.observers.clear();
+                self.brokers.publish_remote(&self.pool, None);
+            }
+            ConnectionEvent::Session(_) if self.out.is_none() => {}
+            ConnectionEvent::Session(session) => {
+                self.brokers.publish_remote_session(&self.pool, session);
+            }
+            ConnectionEvent::Signal(signal) => self.pass_on(signal),
         }
     }
 }
@@ -275,11 +258,7 @@ impl Handler<Confirm> for RemoteBroker {
     type Result = ();
 
     fn handle(&mut self, confirm: Confirm, _: &mut Context<Self>) {
-        self.send(ToBroker::Confirm {
-            task: confirm.task,
-            agents: confirm.agents,
-            payload: confirm.payload,
-        });
+        self.send(ToBroker::Confirm(confirm));
     }
 }
 
@@ -314,11 +293,7 @@ impl Handler<Acknowledge> for RemoteBroker {
     type Result = ();
 
     fn handle(&mut self, ack: Acknowledge, _: &mut Context<Self>) {
-        self.send(ToBroker::Acknowledge {
-            task: ack.task,
-            agent: ack.agent,
-            uuid: ack.uuid,
-        });
+        self.send(ToBroker::Acknowledge(ack));
     }
 }
 

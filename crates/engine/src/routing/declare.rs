@@ -50,7 +50,29 @@ macro_rules! shard_call {
 }
 
 /// Registers a [`ReadCall`](super::ReadCall) for the requests of other coordinators to a replica.
+///
+/// ```text
+/// on_replicas!(ReadBundle, action: "read a bundle", bulk: true);
+/// ```
+///
+/// With `action`, it also implements [`ShardCall`](super::ShardCall): the leader does the same read, with everything that was
+/// committed before. Omit `action` if the leader must do more.
 macro_rules! on_replicas {
+    ($Call:ident, action: $action:literal $(, bulk: $bulk:literal)?) => {
+        impl $crate::routing::ShardCall for $Call {
+            const ACTION: &'static str = $action;
+            $(const BULK: bool = $bulk;)?
+
+            async fn serve(
+                self,
+                leader: $crate::routing::Leader,
+            ) -> Result<Self::Reply, $crate::foundation::error::EngineError> {
+                leader.serve_read(self).await
+            }
+        }
+
+        on_replicas!($Call);
+    };
     ($Call:ident) => {
         impl $crate::routing::OnReplicas for $Call {}
 

@@ -27,6 +27,7 @@ mod receive;
 mod replicas;
 mod send;
 pub(crate) mod updates;
+pub(crate) mod version;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -282,7 +282,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
     use futures::FutureExt;
-    use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options};
+    use meson_consensus::{ClusterId, ConsensusNode, Member, NodeId, Options};
     use meson_core::units::Timestamp;
     use meson_protocol::token::ClusterSecret;
 
@@ -293,7 +293,9 @@ mod tests {
     #[actix::test]
     async fn stopped_replica_does_not_repeat_requests_at_once() {
         let dir = tempfile::TempDir::new().unwrap();
-        let options = Options::single(ClusterId::new("test"), NodeId::new(1), 1);
+        let mut options = Options::single(ClusterId::new("test"), NodeId::new(1), 1);
+        // An only voter could elect itself before it stops.
+        options.members.insert(NodeId::new(2), Member::default());
         let opened = ConsensusNode::open(dir.path(), options, Arc::new(ShardMachine));
         let consensus = opened.await.unwrap();
         let secret = ClusterSecret::new(*b"a secret of test").unwrap();
@@ -305,7 +307,7 @@ mod tests {
         // `select!` chooses at random between branches that are ready.
         for _ in 0..32 {
             let mut leader = node.own_state();
-            leader.leads = vec![0];
+            leader.details.insert(0, node.leaders().lead(&shard));
             node.peer_table().update(NodeId::new(2), leader, node.now());
             let (requests, mut error) = (AtomicU32::new(0), None);
             let request = || {

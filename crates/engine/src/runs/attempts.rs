@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meson_core::definition::Step;
 use meson_core::ids::{Instance, TaskId};
 use meson_core::owner::Owner;
 use meson_core::run::record::{StepPhase, StepRecord};
@@ -63,10 +64,8 @@ pub struct AttemptAccess {
     /// Digest of the run's bundle.
     pub bundle: Option<String>,
     /// The owner of the run.
-    #[serde(default)]
     pub owner: Owner,
     /// The times that its token can have. Another time is that of an execution before a delete or a restore.
-    #[serde(default)]
     pub entered: Option<RangeInclusive<Timestamp>>,
 }
 
@@ -75,7 +74,6 @@ shard_call! {
     pub(crate) struct ReadAccess as Attempt {
         pub(crate) task: TaskId,
         /// The request only appends to the log.
-        #[serde(default)]
         pub(crate) for_log: bool,
     } -> Option<AttemptAccess>;
 }
@@ -146,16 +144,13 @@ impl ShardCall for ReadUsedSecrets {
     async fn serve(self, leader: Leader) -> Result<Option<UsedSecrets>, EngineError> {
         let reader = leader.read().await?;
         let found = StepOf::find_wanted(&leader, &reader, &self.task)?;
-        let Some(StepOf { header, plan, .. }) = found else {
-            return Ok(None);
-        };
-        let step = plan.step_named(&self.task.step);
-        Ok(step
-            .and_then(|step| plan.step(step))
-            .map(|step| UsedSecrets {
-                owner: step.owner_or(&header.owner).clone(),
+        Ok(found.and_then(|it| {
+            let step = it.step()?;
+            Some(UsedSecrets {
+                owner: step.owner_or(&it.header.owner).clone(),
                 variables: step.secrets.clone(),
-            }))
+            })
+        }))
     }
 }
 
@@ -163,6 +158,7 @@ impl ShardCall for ReadUsedSecrets {
 pub(crate) struct StepOf {
     pub(crate) header: RunHeader,
     pub(crate) plan: Arc<Plan>,
+    pub(crate) instance: Instance,
     pub(crate) record: StepRecord,
 }
 
@@ -178,13 +174,10 @@ impl StepOf {
             return Ok(None);
         }
         let found = Self::find(leader, reader, task)?;
-        Ok(found.filter(|Self { plan, record, .. }| {
-            let tasks = plan.step_named(&task.step);
-            let tasks = tasks.and_then(|step| Some(plan.step(step)?.gang.tasks));
-            (task.rank == 0 || tasks.is_some_and(|tasks| task.rank < tasks))
-                && record.attempt == task.attempt
-                && record.phase == StepPhase::Attempt
-                && record.kill.is_none()
+        Ok(found.filter(|it| {
+            (task.rank == 0 || it.step().is_some_and(|step| task.rank < step.gang.tasks))
+                && it.is_live(task)
+                && it.record.kill.is_none()
         }))
     }
 
@@ -201,15 +194,25 @@ impl StepOf {
         let Some(node) = plan.step_named(&task.step) else {
             return Ok(None);
         };
-        let path = task.path.clone();
+        let instance = Instance::new(node, task.path.clone());
         let records = reader.records(&task.run);
-        let Some(record) = step_record(&records, &Instance { node, path }) else {
+        let Some(record) = step_record(&records, &instance) else {
             return Ok(None);
         };
         Ok(Some(Self {
             header,
             plan,
+            instance,
             record: record.into_owned(),
         }))
+    }
+
+    pub(crate) fn step(&self) -> Option<&Step> {
+        self.plan.step(self.instance.node)
+    }
+
+    /// Returns whether the attempt of a task is the newest of its step, and has not ended.
+    pub(crate) fn is_live(&self, task: &TaskId) -> bool {
+        self.record.attempt == task.attempt && self.record.phase == StepPhase::Attempt
     }
 }

@@ -4,6 +4,7 @@
 //! derive another one. So [`resolve`] looks for the run under its former ids first. That also closes the shard for earlier
 //! generations. Otherwise a node that has not seen the change yet could create the run there afterwards.
 
+use meson_core::automation::days::Turn;
 use meson_core::definition::{Definition, Replication};
 use meson_core::ids::{IdError, RunId, TaskId};
 use meson_core::owner::Owner;
@@ -48,21 +49,63 @@ pub(crate) fn generate_id(
     }
 }
 
+/// Does the same for a run of this definition.
+pub(crate) fn new_id(node: &Cluster, of: &Definition) -> Result<RunId, EngineError> {
+    generate_id(node, &of.name, &of.region, of.replication)
+}
+
 /// Returns the generation of the layout. Read it before you derive an id, and pass it with the submission.
 pub(crate) fn generation(node: &Cluster) -> usize {
     node.topology().layout.generation()
 }
 
-/// Returns the id of the run for a nominal time of a schedule, like `report-20261223t060000z`.
+/// Returns a time as the ids of runs have it, like `20261223t060000`.
+pub(crate) fn scheduled_text(time: Timestamp) -> String {
+    let digits = |character: char| character.is_ascii_digit() || character == 'T';
+    let text: String = time.to_rfc3339().chars().filter(|it| digits(*it)).collect();
+    text[..15].to_ascii_lowercase()
+}
+
+/// Returns the turn from which an id is derived, without milliseconds. `None`: it is another id.
+pub(crate) fn turn_of(run: &RunId) -> Option<Turn> {
+    let (_, _, start) = parts(run)?;
+    let (time, number) = start.split_once('r').unwrap_or((start, "0"));
+    let part = |range| {
+        time.get(range)
+            .filter(|it: &&str| it.bytes().all(|it| it.is_ascii_digit()))
+    };
+    let [year, month, day, hour, minute, second] =
+        [0..4, 4..6, 6..8, 9..11, 11..13, 13..15].map(part);
+    let time = (time.len() == 15 && time.get(8..9) == Some("t")).then(|| {
+        Some(format!(
+            "{}-{}-{}T{}:{}:{}Z",
+            year?, month?, day?, hour?, minute?, second?
+        ))
+    })??;
+    Some(Turn(time.parse().ok()?, number.parse().ok()?))
+}
+
+/// Returns the workflow of an id, the rest, and that rest without the ending that selects the group.
+fn parts(run: &RunId) -> Option<(&str, &str, &str)> {
+    let (workflow, suffix) = run.as_str().rsplit_once('-')?;
+    let start = match suffix.rsplit_once('_') {
+        Some((start, tag)) if tag.len() == TAG_BYTES - 1 => start,
+        _ => suffix.get(..suffix.len().checked_sub(1)?)?,
+    };
+    Some((workflow, suffix, start))
+}
+
+/// Returns the id of the run for a nominal time of a schedule, like `report-20261223t060000z`. Its first repeat ends with `r1z`.
 pub(crate) async fn scheduled_run_id(
     node: &Node,
     workflow: &str,
     (region, replication): (&str, Replication),
-    time: Timestamp,
+    Turn(time, number): Turn,
 ) -> Result<RunId, EngineError> {
-    let digits = |character: char| character.is_ascii_digit() || character == 'T';
-    let text: String = time.to_rfc3339().chars().filter(|it| digits(*it)).collect();
-    let text = text[..15].to_ascii_lowercase();
+    let text = match number {
+        0 => scheduled_text(time),
+        _ => format!("{}r{number}", scheduled_text(time)),
+    };
     resolve(node, time.before(SEEN_WITHIN), |layout| {
         let endings = layout.endings(region, replication);
         let ending = endings.iter().find(|it| *it == "z").unwrap_or(&endings[0]);
@@ -114,24 +157,10 @@ pub(crate) async fn run_id_for_key(
 
 /// Returns the workflow whose schedule, triggers or keys can derive this id.
 pub(crate) fn deriving_workflow(run: &RunId) -> Option<&str> {
-    let (workflow, suffix) = run.as_str().rsplit_once('-')?;
-    let start = match suffix.rsplit_once('_') {
-        Some((start, tag)) if tag.len() == TAG_BYTES - 1 => start,
-        _ => suffix.get(..suffix.len().checked_sub(1)?)?,
-    };
-    let is_derived = match start.as_bytes() {
-        [day @ .., b't', a, b, c, d, e, f] if day.len() == 8 => {
-            day.iter().chain([a, b, c, d, e, f]).all(u8::is_ascii_digit)
-        }
-        hash => {
-            suffix.len() == HASHED
-                && hash
-                    .iter()
-                    .chain(suffix.as_bytes().last())
-                    .all(|it| ID_ALPHABET.contains(it))
-        }
-    };
-    is_derived.then_some(workflow)
+    let (workflow, suffix, start) = parts(run)?;
+    let mut hash = start.as_bytes().iter().chain(suffix.as_bytes().last());
+    let is_hashed = suffix.len() == HASHED && hash.all(|it| ID_ALPHABET.contains(it));
+    (is_hashed || turn_of(run).is_some()).then_some(workflow)
 }
 
 /// Returns the id of the run that an attempt starts: a hash of its task id and
@@ -148,10 +177,7 @@ pub(crate) fn child_run_id(
 }
 
 fn id(workflow: &str, suffix: &str) -> Result<RunId, EngineError> {
-    RunId::new(workflow, suffix).map_err(|error| EngineError::Rejected {
-        workflow: workflow.to_owned(),
-        problems: vec![error.to_string()],
-    })
+    RunId::new(workflow, suffix).map_err(|error| EngineError::rejected(workflow, error.to_string()))
 }
 
 /// Returns the id that a run has, or else the id for a new run. Ignores the layouts that were replaced before `since`.
@@ -231,15 +257,7 @@ shard_call! {
     } -> bool;
 }
 
-impl ShardCall for LacksFormerId {
-    const ACTION: &'static str = "look for the run in its former group of shards";
-
-    async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(LacksFormerId);
+on_replicas!(LacksFormerId, action: "look for the run in its former group of shards");
 
 impl ReadCall for LacksFormerId {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<bool, EngineError> {

@@ -98,7 +98,9 @@ impl RunInfo {
             ..
         } = self;
         let started_at = header.started_at(&status);
+        let time = header.scheduled_at.map(|_| header.time().to_string());
         RunSummary {
+            time,
             id: header.id,
             workflow: header.workflow,
             state,
@@ -135,7 +137,6 @@ pub(crate) struct RunEnd {
     pub(crate) state: RunState,
     pub(crate) error: Option<String>,
     /// Set if the run is stuck.
-    #[serde(default)]
     pub(crate) stuck: Option<String>,
     #[serde(default, with = "meson_core::json")]
     pub(crate) outputs: BTreeMap<String, serde_json::Value>,

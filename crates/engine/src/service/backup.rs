@@ -200,11 +200,9 @@ impl Engine {
         part: Part,
         unconfirmed: bool,
     ) -> Result<Chunks, EngineError> {
-        let view = Arc::new(self.current_view(shard, unconfirmed).await?);
-        let (shard, state) = (
-            self.shard(shard, BACK_UP)?,
-            Reader::of_view(Arc::clone(&view)),
-        );
+        let shard = self.shard(shard, BACK_UP)?;
+        let view = Arc::new(self.current_view(&shard, unconfirmed).await?);
+        let state = Reader::of_view(Arc::clone(&view));
         // A shard without a leader cannot commit this.
         let keeping = (matches!(part, Part::Runs | Part::RunsAndWorkflows) && !unconfirmed)
             .then(|| tokio::spawn(backups::keep(Node::clone(&self.node), shard, state)));
@@ -228,9 +226,7 @@ impl Engine {
     }
 
     /// Waits until this coordinator's replica has caught up with the leader, and returns a view of it.
-    async fn current_view(&self, shard: u16, unconfirmed: bool) -> Result<View, EngineError> {
-        let shard = self.shard(shard, BACK_UP)?;
-
+    async fn current_view(&self, shard: &Shard, unconfirmed: bool) -> Result<View, EngineError> {
         let own = self.node.consensus().node_id();
         if !shard.status().replicas.contains(&own) {
             return Err(unavailable(format!(
@@ -240,7 +236,7 @@ impl Engine {
         }
         let applied = match unconfirmed {
             true => 0,
-            false => self.node.call_shard(&shard, ReadApplied {}).await?,
+            false => self.node.call_shard(shard, ReadApplied {}).await?,
         };
         let caught_up = async {
             loop {

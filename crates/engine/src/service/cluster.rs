@@ -11,9 +11,9 @@ use super::Engine;
 use crate::cluster::monitor::reachable_among;
 use crate::cluster::shape::losses;
 use crate::cluster::stall::{DiskState, STALLED};
-use crate::cluster::{upgrade, wire};
+use crate::cluster::{other_nodes, upgrade, wire};
 use crate::foundation::boxed;
-use crate::foundation::error::EngineError;
+use crate::foundation::error::{EngineError, listed};
 use crate::foundation::options::DRILL;
 use crate::jobs::migration::RaiseVersion;
 use crate::jobs::reshape::members::membership_result;
@@ -99,6 +99,7 @@ impl Engine {
             &members.collect(),
             &voters,
             places,
+            self.node.options().pool_addresses.clone(),
             missing.clone(),
         );
         for loss in losses.iter_mut().filter(|it| it.kind == PartKind::Node) {
@@ -242,14 +243,8 @@ impl Engine {
     /// Drains this node before it shuts down. Waits until it leads no shard, or until `limit` is over.
     #[boxed]
     pub async fn leave(&self, limit: Duration) {
-        let own = self.node.consensus().node_id();
-        let has_peers = {
-            let members = self.node.consensus().members();
-            let members = members.borrow();
-            let mut others = members.keys().filter(|node| **node != own);
-            others.any(|node| self.node.peer_table().get(*node).is_some())
-        };
-        if !has_peers {
+        let is_known = |node| self.node.peer_table().get(node).is_some();
+        if !other_nodes(&self.node).into_iter().any(is_known) {
             return;
         }
         self.node.drain(true);
@@ -288,11 +283,10 @@ impl Engine {
         if members.contains_key(&node) {
             return Ok(());
         }
-        let known: Vec<String> = members.keys().map(ToString::to_string).collect();
         Err(EngineError::BadInput {
             action,
             reason: format!("node {node} does not exist"),
-            remedy: format!("the nodes of the cluster are {}", known.join(", ")),
+            remedy: format!("the nodes of the cluster are {}", listed(members.keys())),
         })
     }
 }

@@ -58,13 +58,7 @@ impl ShardCall for ReadCost {
             let StepKind::Workflow { definition, .. } = &step.kind else {
                 return None;
             };
-            let task = TaskId {
-                run: self.run.clone(),
-                step: step.name.clone(),
-                path: instance.path.clone(),
-                attempt: *attempt,
-                rank: 0,
-            };
+            let task = TaskId::of_attempt(&self.run, &step.name, &instance.path, *attempt);
             Some((
                 child_run_id(&definition.name, &task, ending, header.date_of_children()).ok()?,
                 task.step,

@@ -14,20 +14,15 @@ use crate::machine::HistoryEntry;
 pub(super) fn event_view(definition: &Definition, entry: &HistoryEntry) -> EventView {
     let event = &entry.event;
     let instance = event.instance();
-    let step = instance
-        .and_then(|at| definition.step(at.node))
-        .map(|step| step.name.clone());
+    let step = instance.and_then(|at| definition.step(at.node));
     let iteration = instance
         .filter(|at| !at.path.0.is_empty())
         .map(|at| at.path.to_string());
     let (kind, attempt, text) = describe(event);
-    let own = instance.and_then(|at| definition.step(at.node));
-    let text = own
+    let text = step
         .and_then(|step| describe_gate(&step.kind, event))
         .unwrap_or(text);
-    let subject = step
-        .clone()
-        .or_else(|| instance.map(|at| node_name(definition, at)));
+    let subject = instance.map(|at| node_name(definition, at));
     let text = match (subject, &iteration) {
         (Some(subject), Some(iteration)) => format!("{subject}[{iteration}]: {text}"),
         (Some(subject), None) => format!("{subject}: {text}"),
@@ -37,7 +32,7 @@ pub(super) fn event_view(definition: &Definition, entry: &HistoryEntry) -> Event
         seq: entry.seq,
         time: entry.at.to_rfc3339(),
         kind: kind.to_owned(),
-        step,
+        step: step.map(|step| step.name.clone()),
         iteration,
         attempt: attempt.map(|Attempt(n)| n),
         text,
@@ -57,6 +52,7 @@ fn failure_view(failure: &Failure) -> FailureView {
             (view.cause, view.child_run) = ("child_run".into(), Some(run.to_string()));
         }
         FailureCause::NotStarted => view.cause = "not_started".into(),
+        FailureCause::DataMissing => view.cause = "data_missing".into(),
         FailureCause::Other => view.cause = "other".into(),
     }
     view.class = String::from(match failure.class {
@@ -451,6 +447,7 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
 /// Describes whether a failure uses one of the step's retries.
 fn retry_cost(failure: &Failure) -> &'static str {
     match failure.class {
+        FailureClass::Step if failure.is_free() => "uses no retry",
         FailureClass::Step => "uses a retry",
         FailureClass::Infrastructure => "infrastructure failure, uses no retry",
         FailureClass::Timeout => "timeout",

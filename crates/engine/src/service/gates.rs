@@ -232,7 +232,7 @@ impl ShardCall<ActorLeader> for Decide {
     async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let (instance, decision) = self.check(&leader).await?;
         loop {
-            let ended = {
+            let attempt = {
                 let reader = leader.read().await?;
                 let records = reader.records(&self.run);
                 let record = step_record(&records, &instance);
@@ -248,25 +248,14 @@ impl ShardCall<ActorLeader> for Decide {
                     Some(Record::Outputs(outputs)) => outputs.clone(),
                     _ => BTreeMap::new(),
                 };
-                match record.phase {
-                    StepPhase::Ended => Ok(decision.is_recorded(&record, &outputs)),
-                    _ => Err(record.attempt),
+                if record.phase == StepPhase::Ended {
+                    let recorded = decision.is_recorded(&record, &outputs);
+                    return recorded.map_err(|end| self.refused(format!("it has ended: {end}")));
                 }
+                record.attempt
             };
-            let attempt = match ended {
-                Ok(recorded) => {
-                    let refused = |ended| self.refused(format!("it has ended: {ended}"));
-                    return recorded.map_err(refused);
-                }
-                Err(attempt) => attempt,
-            };
-            let input = Input::Ended {
-                instance: instance.clone(),
-                attempt,
-                outcome: decision.outcome(leader.node.now()),
-                usage: None,
-                reads: None,
-            };
+            let outcome = decision.outcome(leader.node.now());
+            let input = Input::ended(instance.clone(), attempt, outcome);
             let run = self.run.clone();
             Box::pin(ChangeRun { run, input }.serve(leader.clone())).await?;
             // If another decision was faster, this one had no effect. The next round finds out.

@@ -154,7 +154,7 @@ fn check_leaders(shards: impl Iterator<Item = ShardLeader>, links: &[PeerLink]) 
     }
     for (node, problem) in lost {
         let leads = match led_by_lost.get(&node) {
-            Some(shards) => format!(", which leads shards {}", shards.join(", ")),
+            Some(shards) => format!(", the last known leader of shards {}", shards.join(", ")),
             None => String::new(),
         };
         let problem = format!("no connection to node {node}{leads}: {problem}");
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn unreachable_node_is_listed_once_with_its_shards() {
         let health = health(&[(Some(2), true), (Some(2), true), (Some(1), true)], &[2]);
-        let expected = "no connection to node 2, which leads shards 0, 1: refused";
+        let expected = "no connection to node 2, the last known leader of shards 0, 1: refused";
         assert_eq!(health.problems, [expected]);
     }
 }

@@ -149,7 +149,6 @@ shard_call! {
     pub(super) struct ListFailures as Failures {
         run: RunId,
         step: String,
-        #[serde(default)]
         within: Option<IterPath>,
     } -> Json<FailureGroups>;
 }

@@ -25,6 +25,8 @@ use crate::runs::summary::{RunInfo, STUCK};
 
 /// Time limit for each shard with [`Coverage::Reachable`]. An election within a region is shorter.
 pub(super) const REACHABLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A shard ends its page after this time, so that a slow search does not look like a lost shard.
+const SEARCH_FOR: Duration = Duration::from_millis(500);
 /// Entries of the index of runs read at a time.
 const INDEX_PAGE: usize = 256;
 /// Maximum number of active runs per shard that are sorted for a list. If there are more, the list
@@ -279,12 +281,17 @@ impl ShardCall for ListRuns {
         let filter = self.filter.parse(Self::ACTION)?;
         let index = Index::choose(&reader, &filter)?;
         let now = leader.node.now();
-        let (mut read, mut spent) = (0, 0);
+        let (mut read, mut spent, start) = (0, 0, tokio::time::Instant::now());
         loop {
             let part = index.page(&reader, page.searched_to.as_ref())?;
             let is_last = part.len() < INDEX_PAGE;
             for (at, run) in part {
-                if page.items.len() == self.limit || read == max_read || spent > limits::FUEL {
+                let is_late = read > 0 && start.elapsed() > SEARCH_FOR;
+                if page.items.len() == self.limit
+                    || read == max_read
+                    || spent > limits::FUEL
+                    || is_late
+                {
                     return Ok(page);
                 }
                 read += 1;
@@ -386,6 +393,7 @@ fn unreadable_run(
         version: None,
         tags: BTreeMap::new(),
         scheduled_at: None,
+        time: None,
         due_at: None,
         started_by: None,
         paused: None,

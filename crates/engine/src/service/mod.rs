@@ -37,6 +37,7 @@ mod changes;
 mod cluster;
 mod cost;
 mod data;
+mod days;
 mod events;
 mod explain;
 mod gates;
@@ -52,19 +53,24 @@ mod pause;
 mod pools;
 mod privacy;
 mod profile;
+mod records;
 mod repairs;
 mod replicas;
 mod residency;
+mod results;
 mod run_detail;
 mod run_filter;
 mod run_names;
 mod runs;
+mod scores;
 mod secrets;
 mod shape;
 mod sign_on;
 mod slots;
 mod space;
 mod stacks;
+mod stale;
+mod starts;
 mod stores;
 mod stream;
 mod sweeps;
@@ -77,7 +83,7 @@ mod workflow_views;
 mod workflows;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use meson_actors::{Supervisor, SupervisorOptions};
 use meson_consensus::ConsensusNode;
@@ -87,15 +93,16 @@ pub use self::health::Health;
 pub use self::lists::Coverage;
 pub use self::run_filter::RunFilter;
 pub use self::runs::Submitter;
+pub use self::starts::Code;
 pub use self::stream::{EventBatch, StreamEvent, Watched};
 pub use self::sweeps::{IterationFilter, MatrixRequest};
 pub use self::tokens::TokenError;
 use crate::actors::{ActorNode, guardian};
 use crate::cluster::monitor;
-use crate::foundation::boxed;
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::EngineOptions;
 use crate::foundation::supervision::{AtLimit, Jobs};
+use crate::foundation::{boxed, lock};
 use crate::jobs::verify::Verifier;
 use crate::jobs::{retention, signals, traces};
 use crate::pools::remote_broker;
@@ -160,6 +167,7 @@ impl Engine {
             durations: time_left::KnownDurations::default(),
         }
         .with_new_shards()
+        .with_records()
     }
 
     /// Stops all jobs and actors. The caller then shuts down the consensus node.
@@ -167,13 +175,7 @@ impl Engine {
     pub async fn shutdown(&self) {
         self.jobs.shutdown().await;
         self.node.close();
-        let supervisors = {
-            let mut held = self
-                .supervisors
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
-            std::mem::take(&mut *held)
-        };
+        let supervisors = std::mem::take(&mut *lock(&self.supervisors));
         for supervisor in &supervisors {
             supervisor.close();
         }

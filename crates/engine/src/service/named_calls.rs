@@ -1,29 +1,42 @@
-//! Finds the registered workflows that a dynamic function calls by name.
+//! Completes what a dynamic function calls, and finds the registered workflows that it calls by name.
 //!
 //! The function sends a workflow without nodes, with a name like `train` or `train@3`. Its run stores the version that it
 //! gets, so a later deployment changes neither a replay nor a retry.
 
-use meson_core::definition::{Callee, NodeKind, StepKind};
-use meson_core::ids::{RunId, TaskId};
+use meson_core::definition::{Callee, Definition, FORMAT_1, NodeKind, StepKind};
+use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_protocol::api::VersionDetail;
 
 use super::Engine;
-use crate::admission::refuse_bundles;
+use crate::admission::{choose_format, refuse_bundles};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::runs::summary::{self, ReadParent};
 
-/// The kinds of steps whose output is the value that a workflow function returns.
-const RETURNING: [&str; 2] = ["return", "dynamic"];
-
-fn refused(workflow: &str, problem: String) -> EngineError {
-    EngineError::Rejected {
-        workflow: workflow.to_owned(),
-        problems: vec![problem],
-    }
-}
-
 impl Engine {
+    /// Does for a callee of `run` what a submission does for a definition.
+    pub(super) async fn complete_callee(
+        &self,
+        run: &RunId,
+        callee: &mut Callee,
+    ) -> Result<(), EngineError> {
+        if callee.format == FORMAT_1 {
+            return Ok(());
+        }
+        let around = self.definition(run).await?;
+        let mut own = Definition {
+            format: callee.format,
+            nodes: std::mem::take(&mut callee.nodes),
+            root: NodeId(0),
+            ..Definition::clone(&around)
+        };
+        meson_core::complete::complete_callee(&mut own, &around)
+            .map_err(|it| EngineError::rejected(&around.name, it))?;
+        choose_format(&self.node, &mut own).await?;
+        (callee.format, callee.nodes) = (own.format, own.nodes);
+        Ok(())
+    }
+
     /// Replaces the names of workflows in a callee of `run` by their definitions and bundles.
     pub(super) async fn resolve_names(
         &self,
@@ -45,7 +58,7 @@ impl Engine {
                 }
                 if let Some((_, last)) = definition.last_step()
                     && step.outputs.is_empty()
-                    && RETURNING.contains(&last.function_name())
+                    && last.program().is_result()
                 {
                     step.outputs.clone_from(&last.outputs);
                 }
@@ -70,7 +83,7 @@ impl Engine {
             .as_ref()
             .is_none_or(|it| owner.as_ref() != Some(&it.owner))
         {
-            return Err(refused(
+            return Err(EngineError::rejected(
                 name,
                 format!(
                     "the owner of the run has no registered workflow {name:?}; deploy it, or see the names with `mesonctl workflows`"
@@ -79,7 +92,7 @@ impl Engine {
         }
         while let Some(found) = caller {
             if found.workflow == name {
-                return Err(refused(
+                return Err(EngineError::rejected(
                     name,
                     format!(
                         "the workflow {name} calls itself from run {}; for a recursion, call its function",

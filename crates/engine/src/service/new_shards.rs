@@ -1,7 +1,7 @@
 //! Opens the shards that a change of the shape adds, and starts their actors and jobs.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use meson_actors::Supervisor;
 use meson_consensus::Shard;
@@ -9,6 +9,7 @@ use meson_consensus::Shard;
 use super::stream::Feed;
 use super::{Engine, fail_with};
 use crate::actors::{ActorNode, guardian};
+use crate::foundation::lock;
 use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::jobs::{automation, traces};
 
@@ -61,9 +62,7 @@ impl Opener {
         {
             let name = format!("the guardian of shard {}", shard.id());
             fail_with(jobs, &supervisor, name);
-            all.lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push(supervisor);
+            lock(&all).push(supervisor);
         }
         traces::start_for(jobs, node, node.untraced(), shard);
         automation::start_for(jobs, node, shard);

@@ -6,10 +6,9 @@ use meson_protocol::api::RunSummary;
 
 use super::Engine;
 use super::iterations::parse_iteration;
-use crate::actors::control::ChangeRun;
+use crate::actors::control;
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
-use crate::foundation::layout::ShardKey;
 
 impl Engine {
     /// Pauses a run: running steps continue, and no others start. Does nothing if the run is already
@@ -21,7 +20,7 @@ impl Engine {
     pub async fn pause(&self, run: &RunId, by: &str, note: &str) -> Result<(), EngineError> {
         self.active("pause", run).await?;
         let (by, note) = (by.to_owned(), note.to_owned());
-        self.change(run, Input::Pause { by, note }).await
+        control::change(&self.node, run, Input::Pause { by, note }).await
     }
 
     /// Ends the pause of a run. Does nothing if the run is not paused.
@@ -34,7 +33,7 @@ impl Engine {
         let pause = self.active("resume", run).await?.paused;
         let since = pause.and_then(|pause| pause.at.parse().ok());
         let by = by.to_owned();
-        self.change(run, Input::Resume { by, since }).await
+        control::change(&self.node, run, Input::Resume { by, since }).await
     }
 
     /// Skips a step that is not running. In a failed run, [`retry`](Self::retry) then continues
@@ -54,7 +53,7 @@ impl Engine {
         let path = parse_iteration("skip the step", iteration)?;
         let node = self.find_step(run, step).await?;
         let by = by.to_owned();
-        self.change(run, Input::Skip { node, path, by }).await
+        control::change(&self.node, run, Input::Skip { node, path, by }).await
     }
 
     /// Returns the summary of a run that has not ended.
@@ -69,13 +68,5 @@ impl Engine {
             state: summary.state,
             remedy: "the run has already ended; to continue a failed run, use `mesonctl retry`, or `mesonctl run --from` with new code",
         })
-    }
-
-    async fn change(&self, run: &RunId, input: Input) -> Result<(), EngineError> {
-        let call = ChangeRun {
-            run: run.clone(),
-            input,
-        };
-        self.node.ask(&ShardKey::run(run), call).await
     }
 }

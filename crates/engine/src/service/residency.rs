@@ -78,12 +78,7 @@ impl Engine {
         if definition.residency.is_anywhere() {
             return Ok(());
         }
-        let run = ids::generate_id(
-            &self.node,
-            &definition.name,
-            &definition.region,
-            definition.replication,
-        )?;
+        let run = ids::new_id(&self.node, &definition)?;
         residency::check(&self.node, &definition, &run)
     }
 
@@ -105,12 +100,7 @@ impl Engine {
             Box::pin(bundles::keep(node, bundle, None, &anywhere, &claim)).await?;
             return Ok(None);
         }
-        let run = ids::generate_id(
-            node,
-            &definition.name,
-            &definition.region,
-            definition.replication,
-        )?;
+        let run = ids::new_id(node, &definition)?;
         residency::admit(node, &definition, &run).await?;
         Box::pin(bundles::keep(node, bundle, Some(&run), regions, &claim)).await?;
         // If the runs are in the first group, that group is confined.

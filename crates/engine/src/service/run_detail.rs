@@ -93,10 +93,14 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
     let (created_at, scheduled_at) = header.as_ref().map_or_else(Default::default, |header| {
         (header.created_at, header.scheduled_at)
     });
+    let time = header
+        .as_ref()
+        .map(|it| it.time().to_string())
+        .unwrap_or_default();
     let (workflow, params, owner, version, tags) = header.map_or_else(Default::default, |header| {
         (
             header.workflow,
-            header.params.to_map(),
+            meson_core::expression::typed::all_plain(header.params.to_map()),
             header.owner,
             header.version,
             header.tags,
@@ -107,6 +111,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
         workflow,
         state: STUCK.to_owned(),
         params,
+        typed_params: Default::default(),
         flags: Default::default(),
         owner,
         created_at: created_at.to_rfc3339(),
@@ -120,6 +125,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
         version,
         bundle: None,
         tags,
+        time,
         scheduled_at: scheduled_at.map(Timestamp::to_rfc3339),
         paused: None,
         steps: Vec::new(),
@@ -134,13 +140,7 @@ fn live_attempt(
     records: &dyn Records,
 ) -> Option<LiveAttempt> {
     let record = step_record(records, instance)?;
-    let task = TaskId {
-        run: run.clone(),
-        step: step.clone(),
-        path: instance.path.clone(),
-        attempt: record.attempt,
-        rank: 0,
-    };
+    let task = TaskId::of_attempt(run, &step, &instance.path, record.attempt);
     let Progress {
         percent,
         message,

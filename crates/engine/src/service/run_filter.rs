@@ -137,14 +137,13 @@ fn context(condition: &Filter, run: &RunInfo, now: Timestamp) -> Value {
             "owner" => json!(header.owner),
             "tags" => json!(header.tags),
             "params" => {
-                let is_read = |name: &String| {
+                let is_read = |name: &str| {
                     references.iter().any(|it| {
                         it.root == "params" && it.path.first().is_none_or(|first| first == name)
                     })
                 };
-                let params = header.params.iter().filter(|(name, _)| is_read(name));
-                let params = params.map(|(name, value)| (name.clone(), value.clone()));
-                params.chain(header.flags()).collect()
+                let params = header.params.only(is_read).into_iter();
+                params.chain(header.compared_flags()).collect()
             }
             "started_at" => json!(header.started_at(status).map(Timestamp::to_rfc3339)),
             "finished_at" => json!(status.finished_at.map(Timestamp::to_rfc3339)),

@@ -9,7 +9,7 @@ use meson_core::definition::{Definition, Replication};
 use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::owner::Owner;
 use meson_core::run::view::{self, IterationPage};
-use meson_core::run::{Input, MAX_TAG_BYTES, MAX_TAGS, Origin, RunState, RunStatus};
+use meson_core::run::{Input, MAX_TAG_BYTES, MAX_TAGS, RunState, RunStatus};
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
 use tokio::time::Instant;
 
@@ -17,10 +17,11 @@ use super::Engine;
 use super::events::event_view;
 use super::iterations::{parse_iteration, read_step};
 use super::run_detail::run_detail;
-use crate::actors::control::{self, ChangeRun, ResumeRun};
+use crate::actors::control::{self, ResumeRun};
 use crate::actors::submit::{self, CreateRun};
 use crate::actors::{ActorLeader, ActorNode};
 use crate::admission::Submission;
+use crate::admission::repeat::{named_time, origin};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -89,7 +90,7 @@ impl Engine {
     ) -> Result<Submission, EngineError> {
         let SubmitRun {
             id,
-            definition,
+            mut definition,
             params,
             bundle,
             force,
@@ -102,33 +103,16 @@ impl Engine {
             reuse,
             code,
             variables_of,
+            at,
         } = request;
         check_tags(&tags)?;
-        if force && from.is_some() {
-            return Err(EngineError::BadInput {
-                action: CreateRun::ACTION,
-                reason: "`force` repeats all steps, so it cannot continue an earlier run"
-                    .to_owned(),
-                remedy: "remove one of the two options".to_owned(),
-            });
-        }
-        if from.is_none() && !(repeat.is_empty() && reuse.is_empty()) {
-            return Err(EngineError::BadInput {
-                action: CreateRun::ACTION,
-                reason: "`repeat` and `reuse` name steps of an earlier run".to_owned(),
-                remedy: "name that run in `from`".to_owned(),
-            });
-        }
-        let from = from.map(|run| {
-            Box::new(Origin {
-                run,
-                time: self.node.now(),
-                keep_checkpoints,
-                changed: None,
-                repeat,
-                reuse,
-            })
-        });
+        crate::admission::complete(&self.node, &mut definition).await?;
+        let origin = origin(
+            from.clone(),
+            (at.as_deref(), force),
+            (keep_checkpoints, repeat, reuse),
+        )?;
+        let time = at.map(|it| named_time(&it, &definition)).transpose()?;
         let owner = submitter.owner.as_ref().unwrap_or(&definition.owner);
         let generation = key.as_ref().map(|_| ids::generation(&self.node));
         let id = match (id, key) {
@@ -145,7 +129,7 @@ impl Engine {
             (Some(id), None) => Some(self.check_chosen_id(id, owner).await?),
             (None, None) => None,
         };
-        Ok(Submission {
+        let mut submission = Submission {
             id,
             generation,
             params,
@@ -155,11 +139,16 @@ impl Engine {
             owner: submitter.owner,
             started_by: submitter.token,
             pause_before,
-            from,
+            from: origin,
+            time,
             code,
             variables_of,
             ..Submission::new(definition)
-        })
+        };
+        if let Some(run) = from {
+            submission.repeat(&self.node, &run, false).await?;
+        }
+        Ok(submission)
     }
 
     /// Refuses an id that a registered workflow of another owner may need.
@@ -236,8 +225,7 @@ impl Engine {
         let Some(input) = self.retry_input(run, from, reuse).await? else {
             return self.node.ask(&key, ResumeRun { run: run.clone() }).await;
         };
-        let run = run.clone();
-        self.node.ask(&key, ChangeRun { run, input }).await
+        control::change(&self.node, run, input).await
     }
 
     /// Returns `None` for a stuck run.

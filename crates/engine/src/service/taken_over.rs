@@ -42,13 +42,7 @@ pub(super) fn children(
                 } else {
                     format!("{}[{}]", step.name, at.path)
                 };
-                let task = TaskId {
-                    run: run.clone(),
-                    step: step.name.clone(),
-                    path: at.path,
-                    attempt: record.attempt,
-                    rank: 0,
-                };
+                let task = TaskId::of_attempt(run, &step.name, &at.path, record.attempt);
                 let child = child_run_id(
                     &definition.name,
                     &task,

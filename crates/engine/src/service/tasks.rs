@@ -1,16 +1,19 @@
 //! Requests of executors about their tasks.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meson_broker::messages::Signal;
 use meson_core::ids::TaskId;
 use meson_core::residency::Residency;
-use meson_core::run::SavedFolder;
 use meson_core::run::journal::Request;
+use meson_core::run::{Gathered, SavedFolder};
 use meson_core::search::{Logged, Score};
 use meson_core::units::Timestamp;
 use meson_protocol::calls::{Answer, Exchange};
 use meson_protocol::task::{ExecutorMessage, TrainingState};
+use meson_protocol::token::Secret;
+use serde_json::{Value, json};
 
 use super::Engine;
 use crate::actors::calls::attempts::{JoinGang, LeaveFiles, MarkReport, TellStep};
@@ -132,6 +135,7 @@ impl Engine {
         mut exchange: Exchange,
     ) -> Result<Option<Answer>, EngineError> {
         if let Some(Request::Define { callee, .. }) = &mut exchange.request {
+            Box::pin(self.complete_callee(&task.run, callee)).await?;
             Box::pin(self.resolve_names(&task.run, callee)).await?;
         }
         let earlier = exchange.earlier.take();
@@ -145,14 +149,19 @@ impl Engine {
             page.earlier = Box::pin(journals::read(&self.node, &task.run, back, seen)).await?;
         }
         Ok(page.map(|page| {
-            let results = Vec::from_iter(page.entries.iter().map(|(_, result)| result));
-            let json = serde_json::to_vec(&results).unwrap_or_default();
-            let digests = digests_in(&json).map(|it| it.to_string());
-            let grants = digests
-                .map(|it| (it.clone(), self.node.secret().grant(&task, &it)))
-                .collect();
+            let results = Vec::from_iter(page.entries.iter().map(|(_, result)| json!(result)));
+            let grants = self.grants_for(&task, &results);
             Answer { page, grants }
         }))
+    }
+
+    /// Returns the grants with which an attempt reads what these values refer to.
+    pub(super) fn grants_for(&self, task: &TaskId, values: &[Value]) -> BTreeMap<String, Secret> {
+        let json = serde_json::to_vec(values).unwrap_or_default();
+        let digests = digests_in(&json).map(|it| it.to_string());
+        let all = digests.chain(Gathered::all_in(values).into_iter().map(|it| it.id()));
+        all.map(|it| (it.clone(), self.node.secret().grant(task, &it)))
+            .collect()
     }
 
     /// Passes on a message of an executor about its task. It may get lost.

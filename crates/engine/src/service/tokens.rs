@@ -98,16 +98,7 @@ impl Engine {
     pub async fn revoke_token(&self, name: &str) -> Result<(), EngineError> {
         if let Some(expires_at) = offline_expiry(name) {
             // A token that was created offline is not stored. A record without a digest revokes it.
-            let record = TokenRecord {
-                name: name.to_owned(),
-                role: Role::Admin,
-                owners: Vec::new(),
-                digest: None,
-                created_at: self.node.now(),
-                expires_at: Some(expires_at),
-                identity: None,
-                reads: Vec::new(),
-            };
+            let record = offline_record(name, self.node.now(), expires_at);
             return self.change_tokens(PutToken(Box::new(record))).await;
         }
         let name = name.to_owned();
@@ -136,7 +127,7 @@ impl Engine {
             return match known {
                 Ok(Some(_)) => Err(TokenError::Unknown),
                 _ if expires_at <= now => Err(expired(token.name(), expires_at)),
-                _ => Ok(Some(offline_record(token.name(), expires_at))),
+                _ => Ok(Some(offline_record(token.name(), Timestamp(0), expires_at))),
             };
         }
         let valid = |known: Option<TokenRecord>| check(token, known?, now).ok();
@@ -222,13 +213,13 @@ fn expired(name: &str, at: Timestamp) -> TokenError {
     }
 }
 
-fn offline_record(name: &str, expires_at: Timestamp) -> TokenRecord {
+fn offline_record(name: &str, created_at: Timestamp, expires_at: Timestamp) -> TokenRecord {
     TokenRecord {
         name: name.to_owned(),
         role: Role::Admin,
         owners: Vec::new(),
         digest: None,
-        created_at: Timestamp(0),
+        created_at,
         expires_at: Some(expires_at),
         identity: None,
         reads: Vec::new(),
@@ -285,15 +276,7 @@ shard_call! {
     } -> Option<TokenRecord>;
 }
 
-impl ShardCall for FindToken {
-    const ACTION: &'static str = "check the token";
-
-    async fn serve(self, leader: Leader) -> Result<Option<TokenRecord>, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(FindToken);
+on_replicas!(FindToken, action: "check the token");
 
 impl ReadCall for FindToken {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<Option<TokenRecord>, EngineError> {

@@ -7,13 +7,14 @@ use meson_core::run::judge::{Sights, Site};
 use meson_core::run::outdated::Retry;
 use meson_core::run::preview::{self, Verdicts};
 use meson_core::run::{Input, Questions};
-use meson_protocol::api::{RetryRun, SubmitRun};
+use meson_protocol::api::{RetryRun, StartRun, SubmitRun};
 
 use super::Engine;
 use super::runs::Submitter;
+use super::starts::{Code, Start};
 use crate::actors::calls::look::LookOutside;
-use crate::admission::NewRun;
-use crate::catalog::present;
+use crate::admission::{NewRun, Submission};
+use crate::catalog::{present, promotion};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -61,6 +62,7 @@ impl Engine {
             return Err(refusal(reason, "retry it without a dry run"));
         };
         let open = OpenEarlier {
+            may_run: false,
             run: run.clone(),
             owner: self.summary(run).await?.owner,
             residency: self.definition(run).await?.residency.clone(),
@@ -73,6 +75,7 @@ impl Engine {
         questions.add_run(ended.plan(), ended.records());
         let mut present = present::of_shells(&self.node, run, questions.shells.clone(), None).await;
         present.sights = self.look(run.clone(), questions).await?;
+        present.moved = promotion::moved(&self.node, run, ended.plan(), &reuse).await?;
         computed(move || {
             let retry = Retry {
                 plan: ended.plan(),
@@ -101,6 +104,49 @@ impl Engine {
             return Err(refusal(reason, "name that run in `from`"));
         }
         let submission = self.submission(request, submitter).await?;
+        self.verdicts_of(run, submission).await
+    }
+
+    /// Does the same for a repeat with the code of `run`, or with that of its registered workflow if the request has `from`.
+    ///
+    /// # Errors
+    /// See [`start_with`](Self::start_with).
+    #[boxed]
+    pub async fn verdicts_of_repeat(
+        &self,
+        run: &RunId,
+        request: StartRun,
+    ) -> Result<Verdicts, EngineError> {
+        let workflow = self.summary(run).await?.workflow;
+        let code = match &request.from {
+            None => Code::Own(run.clone()),
+            Some(from) if from == run => Code::Deployed(workflow),
+            Some(_) => {
+                return Err(refusal(
+                    format!("the new run does not continue run {run}"),
+                    "name that run in `from`",
+                ));
+            }
+        };
+        let request = StartRun {
+            key: None,
+            ..request
+        };
+        match self
+            .prepare_start(code, request, Submitter::default())
+            .await?
+        {
+            Start::New(submission) => self.verdicts_of(run, *submission).await,
+            Start::Known(id) => Err(EngineError::RunExists { run: id }),
+        }
+    }
+
+    #[boxed]
+    async fn verdicts_of(
+        &self,
+        run: &RunId,
+        submission: Submission,
+    ) -> Result<Verdicts, EngineError> {
         let mut new = NewRun::check(&self.node, submission).await?;
         new.find_references(&self.node).await?;
         let NewRun {
@@ -108,6 +154,7 @@ impl Engine {
         } = new;
         header.breakpoints.clear();
         let open = OpenEarlier {
+            may_run: false,
             run: run.clone(),
             owner: header.owner.clone(),
             residency: plan.definition().residency.clone(),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use meson_core::automation::backfills::{Backfill, MAX_BACKFILLS};
 use meson_core::automation::schedules::Omission;
-use meson_core::automation::workflows::{VersionEntry, WorkflowEntry};
+use meson_core::automation::workflows::{CodeEntry, VersionEntry, WorkflowEntry};
 use meson_core::ids::RunId;
 use meson_core::schedule::{Overlap, Times, Timetable};
 use meson_core::units::Timestamp;
@@ -35,7 +36,25 @@ fn overlap_name(overlap: Overlap) -> &'static str {
         .map_or("", |(name, _)| name)
 }
 
-pub(super) fn workflow_view(stored: Stored<WorkflowEntry>) -> WorkflowView {
+/// Returns the backfills of a workflow that have not ended.
+fn backfills_of(reader: &Reader, workflow: &str) -> Result<Vec<BackfillView>, EngineError> {
+    let all = reader.entries::<Backfill>(&format!("{workflow}/"), None, MAX_BACKFILLS)?;
+    let view = |it: Backfill| BackfillView {
+        id: it.id,
+        by: it.by,
+        from: it.from.to_rfc3339(),
+        to: it.to.to_rfc3339(),
+        total: it.total,
+        started: it.started,
+        running: it.running.len(),
+    };
+    Ok(all.into_iter().map(|it| view(it.value)).collect())
+}
+
+pub(super) fn workflow_view(
+    reader: &Reader,
+    stored: Stored<WorkflowEntry>,
+) -> Result<WorkflowView, EngineError> {
     let WorkflowEntry {
         owner,
         doc,
@@ -45,7 +64,7 @@ pub(super) fn workflow_view(stored: Stored<WorkflowEntry>) -> WorkflowView {
         automation,
         progress,
         paused,
-        backfills,
+        backfills: _,
         problem,
         former_places: _,
     } = stored.value;
@@ -70,15 +89,8 @@ pub(super) fn workflow_view(stored: Stored<WorkflowEntry>) -> WorkflowView {
             }),
         }
     });
-    let backfills = backfills.into_iter().map(|backfill| BackfillView {
-        by: backfill.by,
-        from: backfill.from.to_rfc3339(),
-        to: backfill.to.to_rfc3339(),
-        total: backfill.total,
-        started: backfill.started,
-        running: backfill.running.len(),
-    });
-    WorkflowView {
+    Ok(WorkflowView {
+        backfills: backfills_of(reader, &stored.name)?,
         name: stored.name,
         version,
         owner,
@@ -87,10 +99,9 @@ pub(super) fn workflow_view(stored: Stored<WorkflowEntry>) -> WorkflowView {
         schedule,
         paused: paused.as_ref().map(PauseView::from),
         triggers: automation.triggers,
-        backfills: backfills.collect(),
         problem,
         recent: Vec::new(),
-    }
+    })
 }
 
 /// If a run of the workflow waits in the outbox, makes that its problem.
@@ -101,8 +112,9 @@ fn with_refusal(leader: &ActorLeader, mut view: WorkflowView) -> WorkflowView {
     view
 }
 
-fn version_view(version: VersionEntry) -> VersionView {
+fn version_view(version: VersionEntry, tags: BTreeMap<String, String>) -> VersionView {
     VersionView {
+        tags,
         version: version.number,
         digest: version.digest,
         bundle: version.bundle,
@@ -126,8 +138,8 @@ impl ShardCall<ActorLeader> for ListWorkflows {
     async fn serve(self, leader: ActorLeader) -> Result<Vec<WorkflowView>, EngineError> {
         let reader = leader.read().await?;
         let page = reader.entries("", self.after.as_deref(), self.limit)?;
-        let view = |it| with_refusal(&leader, workflow_view(it));
-        Ok(page.into_iter().map(view).collect())
+        let view = |it| Ok(with_refusal(&leader, workflow_view(&reader, it)?));
+        page.into_iter().map(view).collect()
     }
 }
 
@@ -150,11 +162,11 @@ on_replicas!(ShowWorkflow);
 impl ReadCall for ShowWorkflow {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<WorkflowView, EngineError> {
         let found = reader.entry(&self.workflow)?;
-        found
-            .map(workflow_view)
-            .ok_or(EngineError::WorkflowNotFound {
-                workflow: self.workflow,
-            })
+        let workflow = self.workflow;
+        workflow_view(
+            reader,
+            found.ok_or(EngineError::WorkflowNotFound { workflow })?,
+        )
     }
 }
 
@@ -186,6 +198,7 @@ pub(super) fn recent_run(reader: &Reader, run: &RunId) -> Result<RecentRun, Engi
         id: run.id,
         owner: run.owner,
         state: run.state,
+        time: run.time,
         created_at: run.created_at,
         started_at: run.started_at,
         finished_at: run.finished_at,
@@ -198,15 +211,7 @@ shard_call! {
     } -> Vec<VersionView>;
 }
 
-impl ShardCall for ListVersions {
-    const ACTION: &'static str = "list the versions";
-
-    async fn serve(self, leader: Leader) -> Result<Vec<VersionView>, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(ListVersions);
+on_replicas!(ListVersions, action: "list the versions");
 
 impl ReadCall for ListVersions {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<Vec<VersionView>, EngineError> {
@@ -218,7 +223,11 @@ impl ReadCall for ListVersions {
             });
         }
         let newest_first = versions.into_iter().rev();
-        Ok(newest_first.map(|it| version_view(it.value)).collect())
+        let view = |it: Stored<VersionEntry>| {
+            let code = reader.entry::<CodeEntry>(&it.name)?.unwrap_or_default();
+            Ok(version_view(it.value, code.value.tags))
+        };
+        newest_first.map(view).collect()
     }
 }
 
@@ -230,16 +239,7 @@ shard_call! {
     } -> Json<VersionDetail>;
 }
 
-impl ShardCall for ShowVersion {
-    const ACTION: &'static str = "show the version";
-    const BULK: bool = true;
-
-    async fn serve(self, leader: Leader) -> Result<Json<VersionDetail>, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(ShowVersion);
+on_replicas!(ShowVersion, action: "show the version", bulk: true);
 
 impl ReadCall for ShowVersion {
     fn read(self, reader: &Reader, cluster: &Cluster) -> Result<Json<VersionDetail>, EngineError> {
@@ -250,7 +250,8 @@ impl ReadCall for ShowVersion {
         let number = self.version.unwrap_or(stored.value.version);
         match read_version(reader, cluster.definitions(), &workflow, number)? {
             Some(version) => Ok(Json(VersionDetail {
-                version: version_view(version.entry),
+                version: version_view(version.entry, version.code.tags),
+                code: version.code.code,
                 definition: (*version.definition).clone(),
             })),
             None => Err(EngineError::VersionNotFound {

@@ -1,17 +1,16 @@
-//! Registered workflows: deploy, list, start, pause and backfill.
+//! Registered workflows: deploy, list and pause.
 
 use std::collections::BTreeSet;
 
-use meson_core::automation::schedules::{MAX_BACKFILL, timetable_of};
-use meson_core::automation::workflows::WorkflowChange;
+use meson_core::automation::workflows::{CodeEntry, WorkflowChange};
 use meson_core::definition::Definition;
 use meson_core::owner::Owner;
 use meson_core::schedule::{Schedule, Timetable};
 use meson_core::trigger::Trigger;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{
-    BackfillStarted, DeployWorkflow, MissingShard, Page, RunAccepted, ScheduleTimes, StartBackfill,
-    StartRun, VersionDetail, VersionView, WorkflowDeployed, WorkflowView,
+    DeployWorkflow, MissingShard, Page, ScheduleTimes, VersionDetail, VersionView,
+    WorkflowDeployed, WorkflowView,
 };
 
 use super::Engine;
@@ -20,8 +19,7 @@ use super::runs::{Submitter, check_tags};
 use super::workflow_views::{
     ListRecentRuns, ListVersions, ListWorkflows, ShowVersion, ShowWorkflow,
 };
-use crate::actors::submit;
-use crate::admission::{Submission, accept};
+use crate::admission::accept;
 use crate::catalog::copies::{before_response, files_in_json};
 use crate::catalog::secrets;
 use crate::foundation::boxed;
@@ -29,7 +27,6 @@ use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::jobs::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow};
 use crate::routing::{Json, ReadCall, ShardCall};
-use crate::runs::ids;
 
 /// Number of runs that a list of workflows shows for each.
 const RECENT: usize = 10;
@@ -54,9 +51,16 @@ impl Engine {
             mut definition,
             bundle,
             note,
+            mut code,
+            tags,
         } = request;
+        check_tags(&tags)?;
+        if !crate::admission::fits_header(&code) {
+            code.clear();
+        }
         check_note(Deploy::ACTION, &note)?;
         self.check_targets(&definition)?;
+        crate::admission::complete(&self.node, &mut definition).await?;
         let workflow = definition.name.clone();
         let homed = self.give_home(&mut definition).await?;
         let (bytes, _, plan) = accept(&self.node, definition)?;
@@ -65,20 +69,16 @@ impl Engine {
         let owner = self
             .owner_of_deployment(&workflow, &definition.owner, submitter.owner)
             .await?;
-        secrets::check(&self.node, definition, &owner.clone().unwrap_or_default()).await?;
-        self.check_residency(definition, &owner.clone().unwrap_or_default())
-            .await?;
+        let owner_of_runs = owner.clone().unwrap_or_default();
+        secrets::check(&self.node, definition, &owner_of_runs).await?;
+        self.check_residency(definition, &owner_of_runs).await?;
         let triggers = &definition.automation.triggers;
         let mut warnings = self.check_triggers(&workflow, triggers).await?;
-        warnings.extend(
-            self.blocked_triggers(triggers, &owner.clone().unwrap_or_default())
-                .await?,
-        );
+        warnings.extend(self.blocked_triggers(triggers, &owner_of_runs).await?);
         warnings.extend(homed);
         if let Some(bundle) = &bundle {
-            let owner = owner.clone().unwrap_or_default();
             warnings.extend(
-                self.keep_deployed_bundle(definition, &owner, bundle)
+                self.keep_deployed_bundle(definition, &owner_of_runs, bundle)
                     .await?,
             );
         }
@@ -89,6 +89,7 @@ impl Engine {
             owner,
             author: submitter.token.unwrap_or_default(),
             note,
+            code: CodeEntry { code, tags },
         };
         let deployed = self
             .node
@@ -184,13 +185,8 @@ impl Engine {
                 };
                 let path = [&path[..], std::slice::from_ref(&next)].concat();
                 if next == workflow {
-                    return Err(EngineError::Rejected {
-                        workflow: next,
-                        problems: vec![format!(
-                            "its triggers form a cycle: {}",
-                            path.join(" after ")
-                        )],
-                    });
+                    let problem = format!("its triggers form a cycle: {}", path.join(" after "));
+                    return Err(EngineError::rejected(workflow, problem));
                 }
                 if !seen.insert(next.clone()) {
                     continue;
@@ -275,14 +271,12 @@ impl Engine {
     pub async fn workflow(&self, workflow: &str) -> Result<WorkflowView, EngineError> {
         let (key, name) = (ShardKey::workflow(workflow), workflow.to_owned());
         let shard = self.node.shard_at(&key);
-        let mut found = [
-            match shard.is_some_and(|it| self.node.leaders().is_lost(&it)) {
-                true => self.registered(workflow).await?,
-                false => self.node.ask(&key, ShowWorkflow { workflow: name }).await?,
-            },
-        ];
-        self.add_recent_runs(&mut found).await?;
-        let [found] = found;
+        let mut found = match shard.is_some_and(|it| self.node.leaders().is_lost(&it)) {
+            true => self.registered(workflow).await?,
+            false => self.node.ask(&key, ShowWorkflow { workflow: name }).await?,
+        };
+        self.add_recent_runs(std::slice::from_mut(&mut found))
+            .await?;
         Ok(found)
     }
 
@@ -384,58 +378,6 @@ impl Engine {
         Ok(detail)
     }
 
-    /// Starts a run of a registered workflow.
-    ///
-    /// # Errors
-    /// The version does not exist, the parameters are invalid, or a shard is unavailable.
-    #[boxed]
-    pub async fn start_run(
-        &self,
-        workflow: &str,
-        request: StartRun,
-        submitter: Submitter,
-    ) -> Result<RunAccepted, EngineError> {
-        let StartRun {
-            version,
-            params,
-            force,
-            tags,
-            key,
-            pause_before,
-            variables_of,
-        } = request;
-        check_tags(&tags)?;
-        let (detail, owner) = tokio::try_join!(
-            self.version(workflow, version),
-            self.workflow_owner(workflow)
-        )?;
-        let VersionDetail {
-            version,
-            definition,
-        } = detail;
-        let generation = key.as_ref().map(|_| ids::generation(&self.node));
-        let id = match key {
-            Some(key) => Some(ids::run_id_for_key(&self.node, &definition, &owner, &key).await?),
-            None => None,
-        };
-        let submission = Submission {
-            id,
-            generation,
-            params,
-            bundle: version.bundle,
-            force,
-            tags,
-            owner: Some(owner).filter(|owner| !owner.is_default()),
-            version: Some(version.version),
-            started_by: submitter.token,
-            pause_before,
-            variables_of,
-            ..Submission::new(definition)
-        };
-        let id = submit::submit(&self.node, submission).await?;
-        Ok(RunAccepted { id })
-    }
-
     /// Returns the owner of a registered workflow.
     ///
     /// # Errors
@@ -499,57 +441,7 @@ impl Engine {
             .await
     }
 
-    /// Starts runs for times of the schedule in the past, and returns these times.
-    ///
-    /// # Errors
-    /// The period is invalid or too long, the workflow has no schedule, or the shard is unavailable.
-    #[boxed]
-    pub async fn start_backfill(
-        &self,
-        workflow: &str,
-        by: &str,
-        request: &StartBackfill,
-    ) -> Result<BackfillStarted, EngineError> {
-        let definition = self.version(workflow, None).await?.definition;
-        let timetable = timetable_of(workflow, &definition.automation)?;
-        let span = |text: &str| {
-            timetable.span(text).map_err(|error| EngineError::BadInput {
-                action: "start the backfill",
-                reason: error.to_string(),
-                remedy: String::new(),
-            })
-        };
-        let ((from, _), (day_starts, day_ends)) = (span(&request.from)?, span(&request.to)?);
-        // A day that has not ended counts until now.
-        let now = self.node.now();
-        let to = if (day_starts..day_ends).contains(&now) {
-            now
-        } else {
-            day_ends
-        };
-        let change = WorkflowChange::Backfill {
-            from,
-            to,
-            max_parallel: request.max_parallel,
-        };
-        self.change_workflow(workflow, by, change).await?;
-        let times = timetable.between(from, to).take(MAX_BACKFILL);
-        Ok(BackfillStarted {
-            times: times.map(Timestamp::to_rfc3339).collect(),
-        })
-    }
-
-    /// Stops all backfills of a workflow. Runs that were started continue.
-    ///
-    /// # Errors
-    /// The workflow is not registered, or the shard is unavailable.
-    #[boxed]
-    pub async fn stop_backfills(&self, workflow: &str, by: &str) -> Result<(), EngineError> {
-        self.change_workflow(workflow, by, WorkflowChange::StopBackfills)
-            .await
-    }
-
-    async fn change_workflow(
+    pub(super) async fn change_workflow(
         &self,
         workflow: &str,
         by: &str,

@@ -379,6 +379,7 @@ async fn dates_of_a_backfill_are_days_in_the_schedules_zone() {
         from: "2025-12-01".to_owned(),
         to: "2025-12-01".to_owned(),
         max_parallel: 1,
+        ..Default::default()
     };
     let engine = &site.world.engine;
     let started = engine.start_backfill("daily", "ci", &day).await.unwrap();
@@ -402,6 +403,7 @@ async fn shared_artifact_starts_a_run_with_the_file_of_its_owner() {
     };
     let mut serve = triggered(workflow("serve", noop("a")), shared);
     serve.params = vec![Param {
+        is_given: false,
         name: "model".to_owned(),
         kind: ParamType::Any,
         default: Some("none".into()),
@@ -494,6 +496,7 @@ async fn change_of_region_repeats_no_scheduled_time() {
             from: from.to_owned(),
             to: "2026-11-22".to_owned(),
             max_parallel: 3,
+            ..Default::default()
         };
         engine
             .start_backfill("report", "ci", &request)

@@ -386,6 +386,7 @@ async fn signals_and_artifacts_set_parameters() {
     let cluster = Cluster::new(Duration::ZERO, move |_, _| Fate::Succeed(outputs.clone()));
     let world = World::open(dir.path(), &cluster).await;
     let param = |name: &str, kind| Param {
+        is_given: false,
         name: name.to_owned(),
         kind,
         default: Some(json!("")),

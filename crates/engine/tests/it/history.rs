@@ -22,6 +22,7 @@ fn report() -> Definition {
     train.retries = 0;
     Definition {
         params: vec![Param {
+            is_given: false,
             name: "month".to_owned(),
             kind: ParamType::String,
             default: None,

@@ -97,7 +97,7 @@ fn report(deadline: Option<units::Duration>) -> Definition {
     };
     let mut definition = workflow("report", step);
     definition.automation.deadline = deadline;
-    definition.automation.notify = [("team".to_owned(), BTreeSet::from(NotifyOn::ALL))].into();
+    definition.automation.notify = [("team".to_owned(), BTreeSet::from(NotifyOn::USUAL))].into();
     definition
 }
 
@@ -223,7 +223,7 @@ async fn only_registered_workflows_and_known_targets_notify() {
     let of_a_file = world.submit("report-1", &report(None)).await;
     assert_eq!(world.ended(&of_a_file).await.state, "failed");
     let mut misspelled = report(None);
-    misspelled.automation.notify = [("taem".to_owned(), NotifyOn::ALL.into())].into();
+    misspelled.automation.notify = [("taem".to_owned(), NotifyOn::USUAL.into())].into();
     let request = deployment(&misspelled);
     let refused = world.engine.deploy(request, Submitter::default()).await;
     let refused = refused.unwrap_err();
@@ -234,7 +234,7 @@ async fn only_registered_workflows_and_known_targets_notify() {
     assert_eq!(world.ended(&run).await.state, "failed");
     all_is_sent(&world).await;
     let received = team.received.lock().unwrap().clone();
-    let runs: Vec<&RunId> = received.iter().map(|it| &it.data.run).collect();
+    let runs: Vec<&RunId> = received.iter().flat_map(|it| &it.data.run).collect();
     assert_eq!(runs, [&run]);
     world.close().await;
 }

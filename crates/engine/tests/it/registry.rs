@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use meson_core::automation::days::{DayState, Repeat};
 use meson_core::definition::Definition;
 use meson_core::schedule::{Overlap, Schedule, Times};
 use meson_core::units::{self, Timestamp};
 use meson_engine::Submitter;
-use meson_protocol::api::{StartBackfill, StartRun};
+use meson_protocol::api::{FindDays, StartBackfill, StartRun};
 
 use crate::flows::{noop, task, workflow};
 use crate::scripted::Cluster;
@@ -188,6 +189,7 @@ async fn backfill_starts_missing_runs_of_a_period() {
         from: from.to_owned(),
         to: to.to_owned(),
         max_parallel: 2,
+        ..Default::default()
     };
     let start = async |request: StartBackfill| {
         let started = world.engine.start_backfill("daily", "ci", &request).await;
@@ -248,5 +250,64 @@ async fn schedule_needs_defaults_and_valid_times() {
         .deploy(deployment(&definition), Submitter::default());
     let error = refused.await.unwrap_err();
     assert_eq!(error.code(), "workflow_rejected");
+    world.close().await;
+}
+
+#[actix::test]
+async fn day_keeps_its_outcome_after_its_run_has_expired() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::open_with(dir.path(), &Cluster::hanging(), 2, |options| {
+        options.clock = Arc::new(now);
+        options.retention.every = Duration::from_millis(20);
+    })
+    .await;
+    let mut definition = scheduled(workflow("daily", noop("a")), Overlap::Skip, "1d");
+    definition.retention = Some(units::Duration(1_000));
+    world
+        .engine
+        .deploy(deployment(&definition), Submitter::default())
+        .await
+        .unwrap();
+    let (from, to) = ("2026-01-01".to_owned(), "2026-01-02".to_owned());
+    let period = FindDays {
+        from: Some(from.clone()),
+        to: Some(to.clone()),
+    };
+    let mut request = StartBackfill {
+        from,
+        to,
+        max_parallel: 1,
+        ..StartBackfill::default()
+    };
+    for repeats in [0, 1] {
+        let started = world
+            .engine
+            .start_backfill("daily", "ci", &request)
+            .await
+            .unwrap();
+        assert_eq!(started.starts.len(), 2);
+        until("two expired days", async || {
+            let days = world
+                .engine
+                .days("daily", &period, false)
+                .await
+                .unwrap()
+                .days;
+            days.iter()
+                .all(|it| (it.state, &it.run, it.repeats) == (DayState::Succeeded, &None, repeats))
+        })
+        .await;
+        request.repeat.clear();
+        let again = world
+            .engine
+            .start_backfill("daily", "ci", &request)
+            .await
+            .unwrap();
+        assert_eq!(
+            (again.id, again.skips),
+            (None, [(DayState::Succeeded, 2)].into())
+        );
+        request.repeat.insert(Repeat::All);
+    }
     world.close().await;
 }

@@ -65,6 +65,7 @@ async fn cached_step_runs_again_only_after_a_change() {
     let world = World::open(dir.path(), &cluster).await;
     let mut definition = workflow("w", cached("fit"));
     definition.params.push(Param {
+        is_given: false,
         name: "month".to_owned(),
         kind: ParamType::Any,
         default: Some(json!(11)),

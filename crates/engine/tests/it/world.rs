@@ -139,6 +139,8 @@ pub(crate) fn request(id: &str, definition: &Definition) -> SubmitRun {
 
 pub(crate) fn deployment(definition: &Definition) -> DeployWorkflow {
     DeployWorkflow {
+        code: Default::default(),
+        tags: Default::default(),
         definition: definition.clone(),
         bundle: None,
         note: String::new(),

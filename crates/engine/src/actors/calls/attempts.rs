@@ -3,7 +3,6 @@
 use meson_actors::ChildRef;
 use meson_broker::messages::Signal;
 use meson_core::ids::{Attempt, Instance, TaskId};
-use meson_core::run::record::StepPhase;
 use meson_core::run::{AttemptPlacement, Input, LateReport, RunEvent, SavedFolder, StepState};
 use tracing::debug;
 
@@ -33,16 +32,12 @@ impl ShardCall<ActorLeader> for MarkReport {
     async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let task = self.task;
         let found = StepOf::find_wanted(&leader, &leader.read().await?, &task)?;
-        let Some(StepOf { plan, record, .. }) = found.filter(|found| !found.record.has_report)
-        else {
-            return Ok(());
-        };
-        let Some(node) = plan.step_named(&task.step) else {
+        let Some(step) = found.filter(|found| !found.record.has_report) else {
             return Ok(());
         };
         let input = Input::ReportWritten {
-            instance: Instance::new(node, task.path),
-            attempt: record.attempt,
+            instance: step.instance,
+            attempt: step.record.attempt,
         };
         let run = task.run;
         ChangeRun { run, input }.serve(leader).await
@@ -63,11 +58,11 @@ impl ShardCall<ActorLeader> for LeaveFiles {
     async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let Self { task, folder } = self;
         let found = StepOf::find(&leader, &leader.read().await?, &task)?;
-        let Some(node) = found.and_then(|it| it.plan.step_named(&task.step)) else {
+        let Some(StepOf { instance, .. }) = found else {
             return Ok(());
         };
         let input = Input::FilesLeft {
-            instance: Instance::new(node, task.path),
+            instance,
             attempt: task.attempt,
             folder,
         };
@@ -143,18 +138,14 @@ impl ShardCall<ActorLeader> for HasEnded {
     async fn serve(self, leader: ActorLeader) -> Result<bool, EngineError> {
         let task = self.task;
         let found = StepOf::find(&leader, &leader.read().await?, &task)?;
-        let Some(StepOf { plan, record, .. }) = found else {
+        let Some(step) = found else {
             // Only runs that have ended can be deleted.
             return Ok(true);
         };
-        if record.attempt == task.attempt && record.phase == StepPhase::Attempt {
+        if step.is_live(&task) {
             return Ok(false);
         }
-        let Some(node) = plan.step_named(&task.step) else {
-            return Ok(true);
-        };
-        let path = task.path.clone();
-        let mut trace = Trace::new(Instance { node, path }, task.attempt);
+        let mut trace = Trace::new(step.instance, task.attempt);
         let mut seen = 0;
         loop {
             let reader = Reader::local(&leader.shard).await?;

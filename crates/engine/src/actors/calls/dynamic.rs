@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use meson_core::ids::{Instance, TaskId};
+use meson_core::ids::TaskId;
 use meson_core::run::calls::{Page, page};
-use meson_core::run::record::StepPhase;
 use meson_core::run::{Input, journal};
 use meson_core::units::Timestamp;
 use meson_protocol::calls::Exchange;
@@ -42,13 +41,13 @@ impl ShardCall<ActorLeader> for CallSteps {
         let (until, seen) = (Instant::now() + self.wait(), self.exchange.seen);
         let mut known = seen;
         if let Some(request) = self.exchange.request.take() {
-            let Some((instance, step)) = self.current(&leader, &leader.read().await?)? else {
+            let Some(step) = self.current(&leader, &leader.read().await?)? else {
                 return Ok(None);
             };
             known = known.saturating_add(request.parts().len().try_into().unwrap_or(u32::MAX));
             let request = Box::new(admit(&leader.node, &step, request).await?);
             let input = Input::Dynamic {
-                instance,
+                instance: step.instance,
                 attempt: self.task.attempt,
                 request,
             };
@@ -71,8 +70,8 @@ impl ShardCall<ActorLeader> for CallSteps {
         let reader = leader.read().await?;
         let function = self
             .current(&leader, &reader)?
-            .filter(|(instance, step)| step.plan.function().as_ref() == Some(instance));
-        Ok(function.map(|(_, step)| Page {
+            .filter(|step| step.plan.function().as_ref() == Some(&step.instance));
+        Ok(function.map(|step| Page {
             now: Some(leader.node.now()),
             ..page(
                 &step.plan,
@@ -86,27 +85,13 @@ impl ShardCall<ActorLeader> for CallSteps {
 
 impl CallSteps {
     /// Returns the step of the attempt. `None`: the attempt is replaced, or being killed.
-    fn current(
-        &self,
-        leader: &Leader,
-        reader: &Reader,
-    ) -> Result<Option<(Instance, StepOf)>, EngineError> {
-        let found =
-            StepOf::find(leader, reader, &self.task)?.filter(|StepOf { record, .. }| {
-                record.attempt == self.task.attempt
-                    && record.phase == StepPhase::Attempt
-                    && record.kill.is_none()
-                    && self.entered_at.is_none_or(|it| it == record.entered_at)
-            });
-        let path = self.task.path.clone();
-        Ok(found.and_then(|it| {
-            Some((
-                Instance {
-                    node: it.plan.step_named(&self.task.step)?,
-                    path,
-                },
-                it,
-            ))
+    fn current(&self, leader: &Leader, reader: &Reader) -> Result<Option<StepOf>, EngineError> {
+        Ok(StepOf::find(leader, reader, &self.task)?.filter(|step| {
+            step.is_live(&self.task)
+                && step.record.kill.is_none()
+                && self
+                    .entered_at
+                    .is_none_or(|it| it == step.record.entered_at)
         }))
     }
 }

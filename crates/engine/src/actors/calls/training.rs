@@ -1,8 +1,7 @@
 //! The call with which an executor commits a checkpoint or a score.
 
 use meson_artifacts::Digest;
-use meson_core::ids::{Instance, TaskId};
-use meson_core::run::record::StepPhase;
+use meson_core::ids::TaskId;
 use meson_core::run::{Failure, FailureClass, Input, Outcome, SavedFolder};
 use meson_core::search::{Logged, Score};
 use meson_protocol::task::TrainingState;
@@ -41,9 +40,7 @@ impl ShardCall<ActorLeader> for Save {
         } = self;
         let current = async || {
             let found = StepOf::find(&leader, &leader.read().await?, &task)?;
-            Ok::<_, EngineError>(found.filter(|it| {
-                it.record.attempt == task.attempt && it.record.phase == StepPhase::Attempt
-            }))
+            Ok::<_, EngineError>(found.filter(|it| it.is_live(&task)))
         };
         // Before the record, which then has all saves of the tasks that have succeeded.
         let gang = match leader.step(&task).await {
@@ -61,27 +58,16 @@ impl ShardCall<ActorLeader> for Save {
             show_wait(&leader, &task, copied.as_ref().err());
             copied?;
         }
-        let node = found.as_ref().and_then(|it| it.plan.step_named(&task.step));
-        if let Some(node) = node.filter(|_| folder.is_some() || score.is_some()) {
-            let (instance, attempt) = (Instance::new(node, task.path.clone()), task.attempt);
-            let is_out_of_step =
-                found
-                    .as_ref()
-                    .zip(folder.as_ref())
-                    .is_some_and(|(it, (number, _))| {
-                        let training = it.record.training.clone().unwrap_or_default();
-                        it.plan
-                            .step(node)
-                            .is_some_and(|step| training.is_out_of_step(step, *number))
-                    });
+        let has_news = folder.is_some() || score.is_some();
+        if let Some(of) = found.as_ref().filter(|_| has_news) {
+            let (instance, attempt) = (of.instance.clone(), task.attempt);
+            let is_out_of_step = folder.as_ref().is_some_and(|(number, _)| {
+                let training = of.record.training.clone().unwrap_or_default();
+                of.step()
+                    .is_some_and(|step| training.is_out_of_step(step, *number))
+            });
             let input = match is_out_of_step {
-                true => Input::Ended {
-                    instance,
-                    attempt,
-                    outcome: out_of_step(),
-                    usage: None,
-                    reads: None,
-                },
+                true => Input::ended(instance, attempt, out_of_step()),
                 false => Input::Saved {
                     instance,
                     attempt,

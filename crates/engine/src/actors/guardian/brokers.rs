@@ -79,7 +79,11 @@ impl Guardian {
             metrics: self.node.metrics().broker.clone(),
             host: Arc::<Host>::clone(&host),
         };
-        if let Err(error) = factory.start(&team.supervisor, context) {
+        let started = match self.node.can_serve(&host.pool) {
+            true => factory.start(&team.supervisor, context),
+            false => Err("only the coordinators of its region reach the pool".into()),
+        };
+        if let Err(error) = started {
             let first = self.node.timing().broker_retry;
             let pause = Backoff::new(first, first * PAUSE_GROWTH).delay_after(failures);
             error!(pool = %host.pool, %error, ?pause, "cannot start the pool's broker, trying again");

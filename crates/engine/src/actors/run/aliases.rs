@@ -15,11 +15,13 @@ use serde_json::{Value, json};
 
 use super::RunActor;
 use super::inbox::PendingInput;
+use crate::actors::ActorNode;
 use crate::actors::messages::DescribeAttempt;
 use crate::catalog::aliases::{MoveAlias, Version, history};
 use crate::catalog::artifacts::{ListArtifacts, PutArtifact};
 use crate::catalog::copies;
-use crate::catalog::outbox;
+use crate::catalog::records::{Order, Subject};
+use crate::catalog::{outbox, promotion};
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::machine::ArtifactEntry;
@@ -39,7 +41,11 @@ impl RunActor {
         attempt: Attempt,
         ctx: &mut Context<Self>,
     ) {
-        let Some(details) = self.run.describe(instance, attempt).filter(|it| !it.kill) else {
+        let Some(details) = self
+            .run
+            .describe(instance, attempt, true)
+            .filter(|it| !it.kill)
+        else {
             return;
         };
         let (node, header) = (self.seed.node.clone(), self.run.header());
@@ -47,8 +53,6 @@ impl RunActor {
             owner: header.owner.clone(),
             depth: header.depth(),
         };
-        // The move of an alias is news also in the run of a file.
-        let depth = source.depth.or(Some(0));
         let (run, asked) = (ctx.address(), instance.clone());
         let leader = self.seed.leader();
         let work = async move {
@@ -66,6 +70,7 @@ impl RunActor {
                     .await;
                     // The copy can take minutes. A step that was cancelled meanwhile must not move the alias.
                     let now = run.send(DescribeAttempt {
+                        with_values: false,
                         instance: asked.clone(),
                         attempt,
                     });
@@ -77,13 +82,13 @@ impl RunActor {
                 }
                 let done = match &builtin {
                     Builtin::Promote(alias) => {
-                        promote(&node, alias, &source, depth, &spec, details.entered_at).await
+                        promote(&node, alias, &source, &spec, details.entered_at).await
                     }
-                    Builtin::Alias(alias) => read(&node, alias, &source).await,
-                    Builtin::BestTrial => Ok(Outputs::new()),
+                    Builtin::Alias(alias) => read(&node, alias, &source).await.map(|it| (it, None)),
+                    Builtin::BestTrial => Ok((Outputs::new(), None)),
                 };
                 match done {
-                    Ok(outputs) => return Ok(outputs),
+                    Ok(done) => return Ok(done),
                     Err(error) if error.kind() == ErrorKind::Unavailable => {
                         tokio::time::sleep(TRY_AGAIN).await
                     }
@@ -99,14 +104,14 @@ impl RunActor {
         };
         let instance = instance.clone();
         ctx.spawn(work.into_actor(self).map(move |done, actor, ctx| {
-            let ended = Input::Ended {
-                instance,
-                attempt,
-                outcome: done
-                    .map_or_else(Outcome::Failed, |outputs| Outcome::Succeeded { outputs }),
-                usage: None,
-                reads: None,
-            };
+            let outcome = done.map_or_else(Outcome::Failed, |(outputs, note)| {
+                if let Some(note) = note {
+                    let instance = instance.clone();
+                    actor.inbox.push_internal(Input::Noted { instance, note });
+                }
+                Outcome::Succeeded { outputs }
+            });
+            let ended = Input::ended(instance, attempt, outcome);
             actor.receive(PendingInput::internal(ended), ctx);
         }));
     }
@@ -124,14 +129,14 @@ async fn read(node: &Node, alias: &str, source: &Source) -> Result<Outputs, Engi
     ]))
 }
 
+/// Stores a version with its record, and moves the alias. Also returns a note if the alias stays.
 async fn promote(
-    node: &Node,
+    node: &ActorNode,
     alias: &str,
     source: &Source,
-    depth: Option<u32>,
     spec: &LaunchSpec,
     entered_at: Timestamp,
-) -> Result<Outputs, EngineError> {
+) -> Result<(Outputs, Option<String>), EngineError> {
     let blob = spec
         .inputs
         .get(Builtin::INPUT)
@@ -172,25 +177,34 @@ async fn promote(
         }
     };
     let outputs = Outputs::from([("id".to_owned(), json!(entry.id))]);
-    let call = MoveAlias {
-        alias: alias.to_owned(),
-        source: Source {
-            depth,
-            ..source.clone()
-        },
-        to: Some(Version {
-            id: entry.id,
-            blob,
-            run: entry.run,
-            by: task.to_string(),
-            at: node.now().max(entered_at),
-        }),
-        is_step: true,
-        entered_at,
+    let version = Version {
+        id: entry.id,
+        blob,
+        run: entry.run,
+        by: task.to_string(),
+        at: node.now().max(entered_at),
+        is_back: false,
     };
-    node.call(&ShardKey::cluster(), call)
-        .await
-        .map(|()| outputs)
+    let order = Order {
+        subject: Subject::new(&source.owner, name, &version.named()),
+        run: task.run.clone(),
+        task: task.to_string(),
+        made_at: Timestamp(u64::MAX),
+    };
+    node.recorder().record(order).await?;
+    let source = Source {
+        // The move of an alias is news also in the run of a file.
+        depth: source.depth.or(Some(0)),
+        ..source.clone()
+    };
+    let note = Box::pin(promotion::promote(
+        node,
+        &task.run,
+        (alias, &source),
+        version,
+        entered_at,
+    ));
+    Ok((outputs, note.await?))
 }
 
 /// Returns a version of the artifact with this content.

@@ -91,7 +91,12 @@ async fn judge(
         lookout.expect_run(run, results.owner.clone()).await;
     }
     present.sights = lookout.look(questions.paths, Purpose::Cache).await;
-    cached.judge(provenance, &present)
+    let none = Outputs::new();
+    cached.judge(
+        found.outputs.as_ref().unwrap_or(&none),
+        provenance,
+        &present,
+    )
 }
 
 impl RunActor {

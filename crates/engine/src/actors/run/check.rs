@@ -1,7 +1,7 @@
 //! Runs a [`check`] on an agent. A step actor carries it out, and reports to no run.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meson_actors::Supervisor;
@@ -22,6 +22,7 @@ use crate::actors::messages::{
     AttemptDetails, DescribeAttempt, Lineage, ParentRun, Reply, ReportError,
 };
 use crate::actors::step::{self, KillStep, StepSeed};
+use crate::foundation::lock;
 
 /// A short limit lets Slurm start the job between longer ones.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -114,7 +115,7 @@ struct Asker {
 
 impl ParentRun for Asker {
     fn report(&self, input: Input) -> Reply<Result<(), ReportError>> {
-        let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ended = lock(&self.ended);
         if let Input::Ended { outcome, .. } = input
             && let Some(ended) = ended.take()
         {
@@ -125,11 +126,12 @@ impl ParentRun for Asker {
     }
 
     fn describe(&self, _: DescribeAttempt) -> Reply<Option<AttemptDetails>> {
-        let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = lock(&self.ended);
         let details = AttemptDetails {
             place: None,
             spec: Ok(Box::new(self.spec.clone())),
             entered_at: self.now,
+            time: meson_core::run_time::RunTime::of(self.now, None),
             bundle: None,
             is_forced: false,
             lineage: Lineage {

@@ -64,6 +64,7 @@ impl RunActor {
                 loop {
                     sleep(TRY_EVERY).await;
                     let details = run.send(DescribeAttempt {
+                        with_values: false,
                         instance: instance.clone(),
                         attempt,
                     });

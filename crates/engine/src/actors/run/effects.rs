@@ -188,13 +188,8 @@ impl RunActor {
     }
 
     fn end_attempt(&mut self, instance: &Instance, attempt: Attempt, outcome: Outcome) {
-        self.inbox.push_internal(Input::Ended {
-            instance: instance.clone(),
-            attempt,
-            outcome,
-            usage: None,
-            reads: None,
-        });
+        let ended = Input::ended(instance.clone(), attempt, outcome);
+        self.inbox.push_internal(ended);
     }
 
     fn start_waiting_later(&mut self, ctx: &mut Context<Self>) {

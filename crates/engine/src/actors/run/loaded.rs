@@ -20,7 +20,7 @@ use meson_core::run::{
     Allocation, AttemptPlacement, Effect, Failure, FailureClass, Family, Gate, Input, LaunchSpec,
     MemoryRecords, Outcome, Plan, Record, Records, Rejected, ResultKey, Reuse, RunEvent, RunHeader,
     RunState, Scan, StepState, allocation, apply, continues_since, decide_at_pace, effects, gate,
-    launch_spec, recover, result_key, status, step_record,
+    launch_spec, recover, result_key, spec_without_values, status, step_record,
 };
 use meson_core::units::Timestamp;
 
@@ -86,7 +86,7 @@ impl LoadedRun {
         let header = reader.existing_header(run)?;
         let plan = reader.plan(&header, node.definitions())?;
         let next_seq = reader.last_seq(run)? + 1;
-        let records = reader.all_records(run).await?;
+        let records = reader.all_records(shard, run).await?;
         Ok(Self {
             header: Arc::new(header),
             plan,
@@ -138,9 +138,10 @@ impl LoadedRun {
         Ok(())
     }
 
-    /// Counts events that were committed.
+    /// Counts events that were committed. They must be all that were decided.
     pub(super) fn committed(&mut self, events: u64) {
         self.next_seq += events;
+        self.records.release();
     }
 
     pub(super) fn effects(&mut self, events: &[RunEvent], now: Timestamp) -> Vec<Effect> {
@@ -349,9 +350,19 @@ impl LoadedRun {
         takeover.find(&self.plan, &self.records, instance)
     }
 
-    pub(super) fn describe(&self, instance: &Instance, attempt: Attempt) -> Option<AttemptDetails> {
+    pub(super) fn describe(
+        &self,
+        instance: &Instance,
+        attempt: Attempt,
+        with_values: bool,
+    ) -> Option<AttemptDetails> {
         let step = self.live(instance, attempt)?;
-        let spec = launch_spec(&self.plan, &self.records, instance, attempt);
+        let evaluate = if with_values {
+            launch_spec
+        } else {
+            spec_without_values
+        };
+        let spec = evaluate(&self.plan, &self.records, instance, attempt);
         // The digests of this run's code do not describe the files of a registered workflow.
         let (shares_code, own_bundle) = match self.plan.step(instance.node).map(|it| &it.kind) {
             Some(StepKind::Workflow { bundle, .. }) => (bundle.is_none(), bundle.as_ref()),
@@ -375,6 +386,7 @@ impl LoadedRun {
             }),
             bundle: own_bundle.or(self.header.bundle.as_ref()).cloned(),
             force: self.header.force,
+            time: self.header.time(),
             lineage: Lineage {
                 depth: self.header.depth(),
                 retries: self.generation(),

@@ -94,6 +94,7 @@ impl Lookout {
             return;
         }
         let open = OpenEarlier {
+            may_run: false,
             run,
             owner,
             residency: self.checker.residency.clone(),

@@ -307,7 +307,9 @@ impl Handler<DescribeAttempt> for RunActor {
     type Result = MessageResult<DescribeAttempt>;
 
     fn handle(&mut self, ask: DescribeAttempt, _: &mut Self::Context) -> Self::Result {
-        let mut details = self.run.describe(&ask.instance, ask.attempt);
+        let mut details = self
+            .run
+            .describe(&ask.instance, ask.attempt, ask.with_values);
         if let Some(details) = &mut details {
             let attempt = self.run.attempt(&ask.instance, ask.attempt);
             details.kill = attempt.is_some_and(|(task, _)| self.killing.contains(&task));

@@ -13,7 +13,7 @@ use super::RunActor;
 use super::inbox::PendingInput;
 use super::lookout::Purpose;
 use crate::actors::messages::{Look, ReportError};
-use crate::catalog::present;
+use crate::catalog::{present, promotion};
 use crate::routing::Node;
 
 impl RunActor {
@@ -38,6 +38,10 @@ impl RunActor {
             questions.add_run(&plan, &records);
             let mut present = present::of_shells(&node, &run, questions.shells, None).await;
             present.sights = lookout.look(questions.paths, Purpose::Request).await;
+            let moved = Box::pin(promotion::moved(&node, &run, &plan, &reuse)).await;
+            let unread = moved.map(|it| present.moved = it).err().map(|error| {
+                format!("cannot find out whether its aliases have moved: {error}; try again, or keep their steps with --reuse")
+            });
             let judge = move || {
                 let retry = Retry {
                     plan: &plan,
@@ -46,7 +50,7 @@ impl RunActor {
                     reuse: &reuse,
                 };
                 let judged = retry.judge(&present);
-                (retry.refusal(&judged), judged, records)
+                (unread.or_else(|| retry.refusal(&judged)), judged, records)
             };
             meson_consensus::blocking(judge).await
         };

@@ -87,6 +87,7 @@ impl RunActor {
             .step(instance.node)
             .and_then(|step| match &step.kind {
                 StepKind::Workflow { definition, .. } => Some(OpenEarlier {
+                    may_run: false,
                     run: found.task.run.clone(),
                     owner: step.owner_or(&self.run.header().owner).clone(),
                     residency: definition.residency.clone(),
@@ -148,6 +149,7 @@ impl RunActor {
         };
         let (run, bundle) = (header.id.clone(), header.bundle.clone());
         let open = OpenEarlier {
+            may_run: false,
             run: origin.run.clone(),
             owner: header.owner.clone(),
             residency: self.run.definition().residency.clone(),

@@ -53,8 +53,33 @@ pub(in crate::actors) struct StepSeed {
 }
 
 impl StepSeed {
+    /// Returns the child that a run starts for the attempt. `build` also gets whether an earlier incarnation has crashed.
+    pub(super) fn into_child<A, F>(
+        self,
+        build: impl Fn(Self, bool) -> F + Send + Sync + 'static,
+    ) -> ChildSpec<A>
+    where
+        A: Actor<Context = Context<A>>,
+        F: Future<Output = Result<A, BoxError>> + 'static,
+    {
+        ChildSpec::new(self.task.to_string(), move |scope: Scope| {
+            let restarted = scope.incarnation() > 1;
+            if restarted {
+                self.node.metrics().restarted("step");
+            }
+            build(self.clone(), restarted)
+        })
+        .restart(Restart::Transient)
+        .grace(Duration::from_millis(100))
+    }
+
     pub(super) fn describe(&self) -> Reply<Option<AttemptDetails>> {
+        self.describe_with(true)
+    }
+
+    pub(super) fn describe_with(&self, with_values: bool) -> Reply<Option<AttemptDetails>> {
         self.parent.describe(DescribeAttempt {
+            with_values,
             instance: self.instance.clone(),
             attempt: self.task.attempt,
         })
@@ -122,23 +147,17 @@ pub(in crate::actors) fn child(
     seed: StepSeed,
     place: Option<Box<AttemptPlacement>>,
 ) -> ChildSpec<StepActor> {
-    ChildSpec::new(seed.task.to_string(), move |scope: Scope| {
-        let (seed, place) = (seed.clone(), place.clone());
-        async move { build(seed, place, scope.incarnation()).await }
-    })
-    .restart(Restart::Transient)
-    .grace(Duration::from_millis(100))
+    seed.into_child(move |seed, restarted| build(seed, place.clone(), restarted))
 }
 
 async fn build(
     seed: StepSeed,
     mut place: Option<Box<AttemptPlacement>>,
-    incarnation: u64,
+    restarted: bool,
 ) -> Result<StepActor, BoxError> {
     let mut kill = false;
-    if incarnation > 1 {
+    if restarted {
         // Reports of the previous incarnation may have changed the state of the attempt.
-        seed.node.metrics().restarted("step");
         match seed.describe().await? {
             Some(details) => {
                 place = details.place;
@@ -184,7 +203,7 @@ async fn build(
         kill_timer: None,
         broker_timer: None,
         failover_timer: None,
-        since: if incarnation > 1 { None } else { seed.since },
+        since: if restarted { None } else { seed.since },
         counted_as_waiting: false,
         slots: None,
         hosts: BTreeMap::new(),

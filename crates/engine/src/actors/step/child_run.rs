@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use actix::prelude::*;
-use meson_actors::{ChildSpec, Restart, Scope};
+use meson_actors::ChildSpec;
 use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_core::run::{Failure, FailureCause, FailureClass, Input, LaunchKind, Outcome, RunState};
 use tokio::sync::watch;
@@ -31,27 +31,20 @@ const CHECK_STUCK: Duration = Duration::from_secs(2);
 
 pub(in crate::actors) struct ChildRunActor {
     seed: StepSeed,
-    incarnation: u64,
+    /// Whether an earlier incarnation has crashed.
+    restarted: bool,
     killed: watch::Sender<bool>,
 }
 
 /// Returns the child that a run starts for such an attempt.
 pub(in crate::actors) fn child_run(seed: StepSeed) -> ChildSpec<ChildRunActor> {
-    ChildSpec::new(seed.task.to_string(), move |scope: Scope| {
-        let (seed, incarnation) = (seed.clone(), scope.incarnation());
-        async move {
-            if incarnation > 1 {
-                seed.node.metrics().restarted("step");
-            }
-            Ok(ChildRunActor {
-                seed,
-                incarnation,
-                killed: watch::Sender::new(false),
-            })
-        }
+    seed.into_child(|seed, restarted| async move {
+        Ok(ChildRunActor {
+            seed,
+            restarted,
+            killed: watch::Sender::new(false),
+        })
     })
-    .restart(Restart::Transient)
-    .grace(Duration::from_millis(100))
 }
 
 impl Actor for ChildRunActor {
@@ -61,7 +54,7 @@ impl Actor for ChildRunActor {
         self.seed.node.metrics().active_steps.inc();
         let work = run_with_limits(self.seed.clone(), self.killed.subscribe());
         ctx.spawn(work.into_actor(self).map(|(), _, ctx| ctx.stop()));
-        if self.incarnation > 1 {
+        if self.restarted {
             // The previous incarnation may have received the kill request.
             let details = self.seed.describe();
             ctx.spawn(details.into_actor(self).map(|details, actor, ctx| {
@@ -160,6 +153,7 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
                 id: Some(run.clone()),
                 params,
                 tags,
+                time: Some(details.time),
                 bundle: details.bundle,
                 force: details.force,
                 from: details.from,
@@ -224,17 +218,7 @@ async fn start(seed: &StepSeed, run: &RunId, submission: Submission) -> Result<(
             false => lineage::resume(&seed.node, run).await,
         };
     }
-    // If the child run was stored before cluster version 4, it has no tags.
-    let plain = (!submission.tags.is_empty()).then(|| Submission {
-        tags: Default::default(),
-        ..submission.clone()
-    });
-    match (Box::pin(submit(&seed.node, submission)).await, plain) {
-        (Err(error), Some(plain)) if error.code() == "run_exists" => {
-            Box::pin(submit(&seed.node, plain)).await.map(drop)
-        }
-        (result, _) => result.map(drop),
-    }
+    Box::pin(submit(&seed.node, submission)).await.map(drop)
 }
 
 /// Submits the child run, waits for it, and reports its end. Returns false if the end is unknown.
@@ -348,13 +332,7 @@ fn cancelled(run: &RunId, reason: Option<String>) -> Failure {
 }
 
 pub(super) async fn report_end(seed: &StepSeed, outcome: Outcome) {
-    let ended = Input::Ended {
-        instance: seed.instance.clone(),
-        attempt: seed.task.attempt,
-        outcome,
-        usage: None,
-        reads: None,
-    };
+    let ended = Input::ended(seed.instance.clone(), seed.task.attempt, outcome);
     report(seed, ended).await;
 }
 

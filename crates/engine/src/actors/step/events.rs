@@ -74,3 +74,11 @@ pub enum Action {
     /// Stop the actor.
     Stop,
 }
+
+impl Action {
+    /// Removes the attempt from the queue of the broker, or returns its placement.
+    pub(super) const WITHDRAW: Self = Self::Kill {
+        rank: 0,
+        agent: None,
+    };
+}

@@ -6,11 +6,9 @@ use meson_core::ids::{Attempt, RunId, TaskId};
 use meson_core::run::{Input, RunState};
 use meson_core::trigger::CALLER_DEPTH;
 
-use crate::actors::ActorNode;
-use crate::actors::control::ChangeRun;
 use crate::actors::messages::Lineage;
+use crate::actors::{ActorNode, control};
 use crate::foundation::error::EngineError;
-use crate::foundation::layout::ShardKey;
 use crate::routing::Node;
 use crate::runs::summary;
 
@@ -64,12 +62,5 @@ pub(super) async fn resume(node: &ActorNode, run: &RunId) -> Result<(), EngineEr
         return Ok(());
     };
     let input = Input::retry(None, Some(ended.retries));
-    node.ask(
-        &ShardKey::run(run),
-        ChangeRun {
-            run: run.clone(),
-            input,
-        },
-    )
-    .await
+    control::change(node, run, input).await
 }

@@ -72,7 +72,9 @@ impl StepActor {
 
     /// Requests resources for the attempt. See [`Enqueue::is_recount`].
     pub(super) fn enqueue(&mut self, is_recount: bool, ctx: &mut Context<Self>) {
-        self.with_details(ctx, move |actor, details, ctx| {
+        // A wrong input fails the first iteration before it has waited for resources.
+        let is_first = self.seed.instance.path.0.iter().all(|it| *it == 0);
+        self.with_details(is_first, ctx, move |actor, details, ctx| {
             let spec = match details.spec {
                 Ok(spec) => *spec,
                 Err(failure) => return actor.give_up(failure, ctx),
@@ -114,7 +116,7 @@ impl StepActor {
 
     /// Requests the launch of all tasks on these agents, after the ids of the agents were committed.
     pub(super) fn confirm(&mut self, agents: Vec<Seat>, ctx: &mut Context<Self>) {
-        self.with_details(ctx, |actor, details, ctx| {
+        self.with_details(true, ctx, |actor, details, ctx| {
             if details.kill {
                 // The kill request follows.
                 return;
@@ -141,10 +143,11 @@ impl StepActor {
     /// Asks the run for the details of the attempt and passes them to `then`.
     fn with_details(
         &mut self,
+        with_values: bool,
         ctx: &mut Context<Self>,
         then: impl FnOnce(&mut Self, AttemptDetails, &mut Context<Self>) + 'static,
     ) {
-        let details = self.seed.describe();
+        let details = self.seed.describe_with(with_values);
         ctx.spawn(
             details
                 .into_actor(self)
@@ -204,7 +207,12 @@ impl StepActor {
             spec.env.entry("TRACEPARENT".to_owned()).or_insert(parent);
         }
         let saved = spec.checkpoint.iter().flat_map(|it| it.folders.clone());
-        let artifacts = spec.artifacts().into_iter().chain(saved);
+        let digests = spec
+            .artifacts()
+            .into_iter()
+            .chain(saved)
+            .map(|it| it.digest);
+        let granted = digests.chain(spec.gathered().into_iter().map(|it| it.id()));
         // The configuration may have changed since the submission.
         let place = node.data_place(&node.region_of(self.state.pool()), &self.seed.residency);
         let place =
@@ -221,18 +229,15 @@ impl StepActor {
                 .secret()
                 .token_at(task, &place, self.seed.entered_at)
                 .into(),
-            grants: artifacts
-                .map(|artifact| {
-                    let grant = node.secret().grant(task, &artifact.digest);
-                    (artifact.digest, grant)
-                })
+            grants: granted
+                .map(|it| (it.clone(), node.secret().grant(task, &it)))
                 .collect(),
             spec,
         };
         let bytes = payload.encode().map_err(|error| {
             Failure::new(
                 FailureClass::Step,
-                format!("cannot encode the step for its executor: {error}"),
+                format!("cannot encode the step for its executor: {error}; pass fewer values to it, or return them as files"),
             )
             .retryable(false)
         })?;

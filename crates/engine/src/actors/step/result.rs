@@ -120,10 +120,9 @@ fn printable(text: &str) -> String {
 fn tidy(mut failure: Failure) -> Failure {
     failure.remove_words_of_0_6();
     failure.message = printable(&failure.message);
-    let mut end = failure.message.len().min(Failure::MAX_MESSAGE_BYTES);
-    while !failure.message.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = failure
+        .message
+        .floor_char_boundary(Failure::MAX_MESSAGE_BYTES);
     failure.message.truncate(end);
     failure
 }

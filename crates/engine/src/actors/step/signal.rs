@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use actix::prelude::*;
-use meson_actors::{ChildSpec, Restart, Scope};
+use meson_actors::ChildSpec;
 use meson_core::run::{AwaitedSignal, Input, Outcome};
 use tracing::warn;
 
@@ -29,23 +29,14 @@ pub(in crate::actors) fn wait_for_signal(
     seed: StepSeed,
     signal: AwaitedSignal,
 ) -> ChildSpec<SignalActor> {
-    ChildSpec::new(seed.task.to_string(), move |scope: Scope| {
-        let (seed, signal) = (seed.clone(), signal.clone());
-        let restarted = scope.incarnation() > 1;
-        async move {
-            if restarted {
-                seed.node.metrics().restarted("step");
-            }
-            seed.node.metrics().active_steps.inc();
-            Ok(SignalActor {
-                seed,
-                signal,
-                restarted,
-            })
-        }
+    seed.into_child(move |seed, restarted| {
+        seed.node.metrics().active_steps.inc();
+        std::future::ready(Ok(SignalActor {
+            seed,
+            signal: signal.clone(),
+            restarted,
+        }))
     })
-    .restart(Restart::Transient)
-    .grace(Duration::from_millis(100))
 }
 
 impl Actor for SignalActor {

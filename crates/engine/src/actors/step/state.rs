@@ -171,10 +171,7 @@ impl StepState {
             Phase::Ending | Phase::Over => return actions,
             Phase::Waiting { .. } => {}
             // This returns the resources to the broker.
-            Phase::Placing { .. } | Phase::Launched { .. } => actions.push(Action::Kill {
-                rank: 0,
-                agent: None,
-            }),
+            Phase::Placing { .. } | Phase::Launched { .. } => actions.push(Action::WITHDRAW),
         }
         self.phase = Phase::Ending;
         self.report(ended, Vec::new(), AfterCommit::Stop, &mut actions);
@@ -364,10 +361,7 @@ impl StepState {
                 return self.end(Outcome::Killed, Measured::default(), Vec::new(), actions);
             }
             Phase::Waiting { .. } => {
-                actions.push(Action::Kill {
-                    rank: 0,
-                    agent: None,
-                });
+                actions.push(Action::WITHDRAW);
                 actions.push(Action::StartKillTimer);
                 return;
             }

@@ -92,8 +92,7 @@ impl Recipient {
         hidden: &BTreeSet<String>,
         file: &Digest,
     ) -> Result<Option<Found>, String> {
-        let owner = Some(&self.owners[0]).filter(|it| !it.is_default());
-        let own = &Area::name(&owner.map(Owner::key).unwrap_or_default(), &self.residency);
+        let own = &Area::name(&self.owners[0].area_key(), &self.residency);
         let allows = |area: &str| !hidden.contains(Area(area).key()) && self.stays_in(Area(area));
         let find = |store: Store| async move {
             let Some(blob) = store.blobs.in_area(own).locate(file, allows).await? else {

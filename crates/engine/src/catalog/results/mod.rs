@@ -116,12 +116,9 @@ pub(crate) struct FoundResult {
     pub(crate) outputs: Option<BTreeMap<String, Value>>,
     pub(crate) reuse: Reuse,
     /// The attempt that produced the outputs.
-    #[serde(default)]
     task: Option<TaskId>,
     /// After a miss, the number of results in the series.
-    #[serde(default)]
     others: usize,
-    #[serde(default)]
     provenance: Option<Box<Provenance>>,
 }
 
@@ -180,15 +177,7 @@ shard_call! {
     struct PeekResult(ResultKey) -> FoundResult as FoundResult;
 }
 
-impl ShardCall for PeekResult {
-    const ACTION: &'static str = "search for the result of a step";
-
-    async fn serve(self, leader: Leader) -> Result<FoundResult, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(PeekResult);
+on_replicas!(PeekResult, action: "search for the result of a step");
 
 impl ReadCall for PeekResult {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<FoundResult, EngineError> {

@@ -1,9 +1,10 @@
 //! Describes a shape to [`meson_protocol::survival`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meson_consensus::{Member, Members, NodeId};
 use meson_protocol::api::{Loss, ShapeMember, ShapePlaces, ShapePool};
+use meson_protocol::serving::Address;
 use meson_protocol::survival::{Cluster, Missing};
 
 use crate::foundation::layout::{Layout, ShardKey};
@@ -14,6 +15,7 @@ pub fn losses<'a>(
     members: &Members,
     voters: impl IntoIterator<Item = &'a BTreeSet<NodeId>>,
     places: ShapePlaces,
+    addresses: BTreeMap<String, Address>,
     missing: Missing,
 ) -> Vec<Loss> {
     let member = |(node, member): (&NodeId, &Member)| ShapeMember {
@@ -34,6 +36,7 @@ pub fn losses<'a>(
         groups: layout.groups().to_vec(),
         voters: voters.into_iter().map(numbers).collect(),
         pools: places.pools.into_iter().map(with_broker).collect(),
+        addresses,
         stores: places.stores,
     };
     cluster.losses()

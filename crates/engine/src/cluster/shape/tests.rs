@@ -366,12 +366,13 @@ fn weak_shapes_get_warnings() {
         "without region eu: the whole cluster stops, because its first group has no majority; use three regions, each with less \
          than half of the nodes",
     ];
-    let (places, missing) = Default::default();
+    let (places, addresses, missing) = Default::default();
     let losses = losses(
         &change.layout,
         &change.members,
         &change.voters,
         places,
+        addresses,
         missing,
     );
     assert_eq!(meson_protocol::survival::weaknesses(&losses), expected);

@@ -1,10 +1,13 @@
 //! Commits what each node finds in its own files and mounts, so that no node has its own truth.
 //!
 //! * [`settings`]: the shared sections of its configuration. [`stores`]: the identity of each store.
+//! * [`spools`]: the shared folders of its pools. [`silence`]: places that do not answer.
 //! * [`addresses`]: the new address of a node that has moved.
 
 mod addresses;
 mod settings;
+mod silence;
+mod spools;
 pub(crate) mod stores;
 
 use std::time::Duration;
@@ -31,4 +34,5 @@ pub(crate) fn start(jobs: &Jobs, node: &Node) {
         );
     }
     stores::start(jobs, node);
+    spools::start(jobs, node);
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meson_artifacts::{Gate, Sight, Store, StoreId};
+use meson_artifacts::{Gate, Store, StoreId};
 use meson_consensus::NodeId;
 use meson_protocol::api::KnownStore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::LOOK_EVERY;
+use super::silence::{Silence, sights_of_others};
 use crate::cluster::bootstrap::new_incarnation;
 use crate::cluster::identity::{Findings, Step, Verdict};
-use crate::cluster::{monitor, other_nodes};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::supervision::{AtLimit, Jobs};
@@ -22,7 +22,6 @@ use crate::routing::{Leader, Node, ShardCall, shard_call};
 const LOOK_AT_BUCKET: Duration = Duration::from_secs(10);
 /// The interval while requests wait for the verdict.
 const LOOK_WHILE_UNDECIDED: Duration = Duration::from_millis(100);
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const ID_DIGITS: usize = 16;
 
 /// The name of an entry is the section of its store.
@@ -72,21 +71,22 @@ pub(super) fn start(jobs: &Jobs, node: &Node) {
 }
 
 async fn watch((node, store): (Node, Store)) {
+    let is_bucket = !store.blobs.url().starts_with("file://");
+    let interval = is_bucket.then_some(LOOK_AT_BUCKET);
+    let mut silence = Silence::new(&node, store.section(), interval, |it| store.set_sight(it));
     loop {
         let known = known(&node).await;
         let looked = match &known {
-            Ok(known) => look(&node, &store, known).await,
+            Ok(known) => Box::pin(look(&node, &store, known, &mut silence)).await,
             // The health of the node shows a replica that cannot be read.
             Err(_) => Ok(false),
         };
         let gate = store.gate().borrow().clone();
-        let is_bucket = !store.blobs.url().starts_with("file://");
         let pause = match looked {
             Ok(true) if is_bucket => LOOK_AT_BUCKET,
             Ok(_) if gate == Gate::Undecided => LOOK_WHILE_UNDECIDED,
             Ok(_) => LOOK_EVERY,
             Err(problem) => {
-                store.set_sight(Sight::Silent);
                 if gate == Gate::Undecided {
                     store.set_gate(Gate::Closed(problem));
                 }
@@ -97,20 +97,12 @@ async fn watch((node, store): (Node, Store)) {
     }
 }
 
-async fn ask<T>(
-    request: impl Future<Output = Result<T, meson_artifacts::Error>>,
-) -> Result<T, String> {
-    match timeout(ANSWER_WITHIN, Box::pin(request)).await {
-        Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
-    }
-}
-
 /// Returns whether nothing is left to do, or the problem of the store.
 async fn look(
     node: &Node,
     store: &Store,
     all: &BTreeMap<String, KnownStore>,
+    silence: &mut Silence<'_>,
 ) -> Result<bool, String> {
     let (section, url, own) = (
         store.section(),
@@ -122,7 +114,7 @@ async fn look(
     let mut findings = Findings {
         url,
         known,
-        id: ask(store.blobs.id()).await?,
+        id: silence.ask(Box::pin(store.blobs.id())).await?,
         had_marker: marked.any(|it| *it.0 == section && it.1 == store.blobs.url()),
         has_state: node.peer_table().version().is_some(),
         ..Findings::default()
@@ -134,16 +126,20 @@ async fn look(
         .is_none_or(|(found, known)| found.id != known.id)
     {
         // The others come first, so a shared store has all files that they have reported.
-        findings.others = sights_of_others(node, store).await;
-        findings.has_marker = ask(store.blobs.is_marked()).await?;
-        findings.id = ask(store.blobs.id()).await?;
+        findings.others = sights_of_others(node, &section).await;
+        findings.has_marker = silence.ask(Box::pin(store.blobs.is_marked())).await?;
+        findings.id = silence.ask(Box::pin(store.blobs.id())).await?;
     }
     let Verdict { sight, gate, next } = findings.judge();
     store.set_sight(sight);
     store.set_gate(gate);
     match next {
         None => {}
-        Some(Step::CreateId) => ask(store.blobs.create_id(&new_store_id(known))).await?,
+        Some(Step::CreateId) => {
+            silence
+                .ask(Box::pin(store.blobs.create_id(&new_store_id(known))))
+                .await?
+        }
         Some(Step::Record(id)) => {
             let present = all.get(&section);
             let recorded_at = present
@@ -165,19 +161,6 @@ async fn look(
         }
     }
     Ok(false)
-}
-
-/// Asks the other members. Leaves out those whose configuration lacks the store.
-async fn sights_of_others(node: &Node, store: &Store) -> Vec<Sight> {
-    let others = other_nodes(node);
-    let mut states = monitor::states_of(node, others.clone()).await;
-    let sight = |other: NodeId| {
-        let Some(state) = states.remove(&other) else {
-            return Some(Sight::Unknown);
-        };
-        state.sights?.remove(&store.section())
-    };
-    others.into_iter().filter_map(sight).collect()
 }
 
 shard_call! {

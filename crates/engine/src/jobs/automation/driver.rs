@@ -259,6 +259,7 @@ impl<'l> Driver<'l> {
     fn note_refusal(&self, subject: &Subject, reason: Option<String>) {
         let entry = match subject.kind {
             Kind::Outbox => subject.name.clone(),
+            Kind::Backfill => format!("{}/", subject.name),
             Kind::Schedule => format!("{}/", subject.name),
             _ => return,
         };

@@ -22,6 +22,7 @@ mod triggers;
 pub(crate) mod workflows;
 
 use meson_consensus::Shard;
+use meson_core::automation::outbox::workflow_of;
 use meson_core::automation::{Answer, Question, Subject};
 
 use crate::actors::{ActorLeader, ActorNode};
@@ -49,6 +50,9 @@ fn answer(leader: ActorLeader, subject: Subject, question: Question) -> driver::
         Ok::<_, EngineError>(match question {
             Question::ActiveRuns(times) => {
                 Answer::ActiveRuns(schedules::active(&leader, name, times).await?)
+            }
+            Question::EndedRuns(turns) => {
+                Answer::EndedRuns(schedules::ended(&leader, workflow_of(name), turns).await?)
             }
             Question::News(shard, after) => {
                 Answer::News(shard, triggers::news(node, shard, after).await?)

@@ -23,7 +23,9 @@ pub(super) async fn send(
     // A coordinator without contact to the majority must not send: another one leads by now.
     let reader = leader.read().await?;
     let mut notification = delivery.notification.clone();
-    if is_confined(&leader.node, &reader, &notification.data.run)? {
+    if let Some(run) = &notification.data.run
+        && is_confined(&leader.node, &reader, run)?
+    {
         notification.data.reason = None;
     }
     drop(reader);

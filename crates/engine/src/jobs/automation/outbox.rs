@@ -1,9 +1,11 @@
 //! Starts the runs of an entry in the outbox. A start that the cluster refuses becomes a failed run.
 
 use futures::future::join_all;
+use meson_core::automation::days::{DayState, Turn};
 use meson_core::automation::outbox::{Occasion, Start, Starts};
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
+use meson_core::run_time::RunTime;
 use tracing::warn;
 
 use super::schedules::Registered;
@@ -12,7 +14,7 @@ use crate::actors::{ActorLeader, ActorNode, control};
 use crate::admission::{Submission, refused};
 use crate::foundation::error::EngineError;
 use crate::runs::ids::keyed_run_id;
-use crate::runs::summary;
+use crate::runs::{days, summary};
 
 /// Returns why a run cannot be started, if trying again would not help.
 pub(super) async fn start(
@@ -56,12 +58,19 @@ async fn start_one(
         owner: Some(owner.clone()),
         version: Some(workflow.version.entry.number),
         started_by: Some(start.by.clone()),
+        code: workflow.version.code.code.clone(),
         ..Submission::new(definition.clone())
     };
     let params = start.occasion.params(definition);
-    let has_params = params.is_ok();
+    let mut has_params = params.is_ok();
     let problem = params.map(|it| submission.params = it).err();
-    let problem = start.occasion.circle().or(problem);
+    let mut problem = start.occasion.circle().or(problem);
+    let scheduled = |time| {
+        Some(RunTime::scheduled(
+            time,
+            definition.automation.schedule.as_ref(),
+        ))
+    };
     let id = match &start.occasion {
         Occasion::Schedule { time, replaces } => {
             if let Some(previous) = *replaces
@@ -75,22 +84,45 @@ async fn start_one(
                 }
             }
             submission.is_replacement = replaces.is_some();
-            submission.scheduled_at = Some(*time);
-            workflow.run_id(*time).await?
+            submission.time = scheduled(*time);
+            workflow.run_id(Turn(*time, 0)).await?
         }
         Occasion::Backfill { time } => {
             if workflow.find_former(*time).await?.is_some() {
                 return Ok(None);
             }
-            submission.scheduled_at = Some(*time);
-            workflow.run_id(*time).await?
+            submission.time = scheduled(*time);
+            workflow.run_id(Turn(*time, 0)).await?
         }
-        Occasion::Event { key, tags, .. } => {
+        Occasion::Repeat(turn, options) => {
+            let day = days::one(node, definition, owner, turn.0).await?;
+            if day.next_turn() > *turn || day.state == DayState::Running {
+                return Ok(None);
+            }
+            (submission.time, submission.force) = (scheduled(turn.0), options.force);
+            submission.is_quiet = day.has_succeeded() && !options.trigger;
+            if let Some(outcome) = day.runs.last().filter(|it| !it.has_expired) {
+                match Box::pin(submission.repeat(node, &outcome.id, false)).await {
+                    Ok(earlier) => submission.keep_tags(&earlier.header),
+                    Err(error) if error.refuses_start() => {
+                        (problem, has_params) =
+                            (Some(format!("{error}; {}", error.remedy())), false);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            workflow.run_id(*turn).await?
+        }
+        Occasion::Event {
+            key, tags, time, ..
+        } => {
+            submission.time = *time;
             submission.tags.clone_from(tags);
             keyed_run_id(node, definition, key).await?
         }
     };
     submission.id = Some(id.clone());
+    submission.add_tags(&workflow.version.code.tags);
     let problem = match problem {
         Some(problem) => problem,
         None => match submit(node, submission.clone()).await {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meson_core::automation::triggers::Positions;
 use meson_core::automation::workflows::{
-    DefinitionEntry, DeployedVersion, Deployment, Request, VersionEntry, WorkflowChange,
+    CodeEntry, DefinitionEntry, DeployedVersion, Deployment, Request, VersionEntry, WorkflowChange,
     version_name,
 };
 use meson_core::automation::{Input, Reply};
@@ -28,6 +28,8 @@ shard_call! {
         pub(crate) owner: Option<Owner>,
         pub(crate) author: String,
         pub(crate) note: String,
+        #[serde(default)]
+        pub(crate) code: CodeEntry,
     } -> DeployedVersion as Deployed;
 }
 
@@ -51,6 +53,7 @@ impl ShardCall for Deploy {
             owner: self.owner.unwrap_or_default(),
             author: self.author,
             note: self.note,
+            code: self.code,
         });
         let input = Input::Workflow(name, Request::Deploy(deployment, positions));
         match leader.decide(input).await? {
@@ -105,6 +108,7 @@ impl ShardCall for RemoveWorkflow {
 pub(crate) struct Version {
     pub(crate) entry: VersionEntry,
     pub(crate) definition: Arc<Definition>,
+    pub(crate) code: CodeEntry,
 }
 
 /// Reads a version. `None`: it does not exist. Parses the definition only if it is not in the cache.
@@ -131,7 +135,12 @@ pub(crate) fn read_version(
             None => return Ok(None),
         },
     };
-    Ok(Some(Version { entry, definition }))
+    let code = reader.entry::<CodeEntry>(&name)?.unwrap_or_default().value;
+    Ok(Some(Version {
+        entry,
+        definition,
+        code,
+    }))
 }
 
 #[cfg(test)]
@@ -151,6 +160,8 @@ mod tests {
         let cluster = Cluster::new(std::time::Duration::ZERO, |_, _| Fate::Hang);
         let world = World::open(dir.path(), &cluster).await;
         let request = DeployWorkflow {
+            code: Default::default(),
+            tags: Default::default(),
             definition: workflow("w", noop("a")),
             bundle: None,
             note: String::new(),

@@ -15,7 +15,7 @@ mod objects;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -34,6 +34,7 @@ use self::objects::Object;
 use crate::catalog::{copies, owners};
 use crate::cluster::copies::MissingCopies;
 use crate::foundation::error::EngineError;
+use crate::foundation::lock;
 use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::machine::{Reader, codec};
 use crate::routing::{Leader, Node};
@@ -133,10 +134,6 @@ impl Drop for ShardJob {
         let Leader { node, shard, .. } = &self.leader;
         node.report_copies(shard.id(), MissingCopies::default());
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl ShardJob {

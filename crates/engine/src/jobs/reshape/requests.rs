@@ -87,10 +87,8 @@ shard_call! {
         pub(crate) dry_run: bool,
         pub(crate) unconfine: bool,
         /// Whether the pools and stores stay as they are, even if the last member of their region leaves.
-        #[serde(default)]
         pub(crate) keeps_places: bool,
         /// See [`PlacePlanner::may_close`].
-        #[serde(default)]
         pub(crate) may_close: Option<Vec<ShapePool>>,
     } -> ShapePlan;
 }
@@ -174,10 +172,13 @@ impl ShardCall for Reshape {
             &change.members,
             &change.voters,
             open,
+            node.options().pool_addresses.clone(),
             Missing::default(),
         );
+        // A change without a move left still keeps the next one out, until the driver has ended it.
+        let is_open = !left.is_empty() || topology.change.is_some();
         let plan = ShapePlan {
-            change: (!self.dry_run && !left.is_empty()).then_some(change.progress.id),
+            change: (!self.dry_run && is_open).then_some(change.progress.id),
             moves: left.iter().map(ToString::to_string).collect(),
             warnings: [weaknesses(&losses), notes].concat(),
             losses,

@@ -58,15 +58,7 @@ shard_call! {
     } -> bool;
 }
 
-impl ShardCall for IsIdle {
-    const ACTION: &'static str = "look up a piece";
-
-    async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
-        leader.serve_read(self).await
-    }
-}
-
-on_replicas!(IsIdle);
+on_replicas!(IsIdle, action: "look up a piece");
 
 impl ReadCall for IsIdle {
     fn read(self, reader: &Reader, _: &Cluster) -> Result<bool, EngineError> {

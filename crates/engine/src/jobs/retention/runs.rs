@@ -15,7 +15,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Deleted, Deletion, Reader, Response};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
-use crate::runs::summary::{ReadParent, ReadSummary};
+use crate::runs::summary::{self, ReadParent};
 
 /// Entries of an index read at a time.
 const PAGE: usize = 1_024;
@@ -130,6 +130,10 @@ async fn delete_expired(node: &Node, shard: &Shard, sweep: &mut Sweep) -> Result
                 sweep.keep(&run);
             }
         }
+        let Some(leader) = Leader::here(node, shard) else {
+            return Err(crate::routing::moved(Delete::ACTION));
+        };
+        crate::runs::days::remember(&leader, expired.iter().map(|it| &it.0)).await?;
         deleted += delete_runs(node, shard, &expired).await?;
         if after.is_none() {
             break;
@@ -252,10 +256,6 @@ fn parent_of(task: Option<&str>) -> Option<RunId> {
 }
 
 async fn is_active(node: &Node, run: &RunId) -> Result<bool, EngineError> {
-    let call = ReadSummary { run: run.clone() };
-    match node.call(&ShardKey::run(run), call).await {
-        Ok(summary) => Ok(summary.finished_at.is_none()),
-        Err(error) if error.code() == "run_not_found" => Ok(false),
-        Err(error) => Err(error),
-    }
+    let found = summary::find(node, run).await?;
+    Ok(found.is_some_and(|it| it.finished_at.is_none()))
 }

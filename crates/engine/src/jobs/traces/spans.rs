@@ -138,12 +138,7 @@ impl<'c> RunTrace<'c> {
         items: Items<'_>,
     ) -> Vec<Span> {
         let instance = at.0;
-        let withdrawn = |now: &Timestamp| End {
-            at: *now,
-            state: WITHDRAWN,
-            error: None,
-            exit_code: None,
-        };
+        let withdrawn = |now: &Timestamp| End::new(*now, WITHDRAWN, None);
         match event {
             RunEvent::StepReady { at: now, .. } => {
                 self.enter(instance, *now);
@@ -162,24 +157,14 @@ impl<'c> RunTrace<'c> {
             }
             RunEvent::AttemptSuspended { at: now, .. } => {
                 let attempt = self.enter(instance, *now).attempt.take();
-                let end = End {
-                    at: *now,
-                    state: StepState::Waiting.name(),
-                    error: None,
-                    exit_code: None,
-                };
+                let end = End::new(*now, StepState::Waiting.name(), None);
                 self.attempt_spans(at, attempt, &end)
             }
             RunEvent::AttemptFailed {
                 failure, at: now, ..
             } => {
                 let attempt = self.enter(instance, *now).attempt.take();
-                let end = End {
-                    at: *now,
-                    state: StepState::Failed.name(),
-                    error: Some(&failure.message),
-                    exit_code: failure.exit_code(),
-                };
+                let end = End::new(*now, StepState::Failed.name(), Some(failure));
                 self.attempt_spans(at, attempt, &end)
             }
             RunEvent::StepEnded {
@@ -191,12 +176,7 @@ impl<'c> RunTrace<'c> {
                 let open = self.steps.remove(instance);
                 let entered = open.as_ref().map_or(*now, |open| open.entered);
                 let attempt = open.and_then(|open| open.attempt);
-                let end = End {
-                    at: *now,
-                    state: state.name(),
-                    error: failure.as_ref().map(|failure| failure.message.as_str()),
-                    exit_code: failure.as_ref().and_then(Failure::exit_code),
-                };
+                let end = End::new(*now, state.name(), failure.as_ref());
                 let mut spans = self.attempt_spans(at, attempt, &end);
                 spans.extend(self.step_span(at, entered, &end, items));
                 spans
@@ -256,7 +236,7 @@ impl<'c> RunTrace<'c> {
         }
         let (ids, run, (instance, step)) = (self.ids, &self.run.id, at);
         let mut span = end.complete(self.span(entered, end.at, Some(at)));
-        span.attributes.push(text("kind", step.function_name()));
+        span.attributes.push(text("kind", step.label()));
         if !instance.path.0.is_empty() {
             span.attributes.extend(variables(items(instance)));
         }
@@ -343,7 +323,16 @@ impl<'c> RunTrace<'c> {
     }
 }
 
-impl End<'_> {
+impl<'e> End<'e> {
+    fn new(at: Timestamp, state: &'static str, failure: Option<&'e Failure>) -> Self {
+        Self {
+            at,
+            state,
+            error: failure.map(|it| it.message.as_str()),
+            exit_code: failure.and_then(Failure::exit_code),
+        }
+    }
+
     fn complete(&self, mut span: Span) -> Span {
         span.attributes.push(text("state", self.state));
         span.status = self.error.map(|message| Status {

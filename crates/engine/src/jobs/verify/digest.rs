@@ -19,10 +19,7 @@ pub(super) fn hash_range(
 pub(crate) fn hash_all(view: &View) -> Result<String, ReadError> {
     let mut hasher = Sha256::new();
     feed(view, b"", usize::MAX, |it| hasher.update(it))?;
-    let digest = hasher.finalize();
-    Ok(digest.iter().fold(String::from("sha256:"), |text, byte| {
-        text + &format!("{byte:02x}")
-    }))
+    Ok(format!("sha256:{}", hex::encode(hasher.finalize())))
 }
 
 /// Passes on keys and values with their lengths, from a key on, until `limit` bytes are reached. Returns the next key, if there is one.

@@ -18,7 +18,7 @@ mod schedule;
 mod serve;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -30,6 +30,7 @@ use tokio::sync::Notify;
 use crate::cluster::checks::{Check, Checked, Verdict};
 use crate::cluster::monitor::states_of;
 use crate::cluster::{other_nodes, wire};
+use crate::foundation::lock;
 use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::routing::Node;
 
@@ -114,10 +115,7 @@ impl Verifier {
     }
 
     fn differences(&self) -> MutexGuard<'_, BTreeMap<ShardId, Verdict>> {
-        self.shared
-            .differences
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.differences)
     }
 
     fn nodes(&self) -> Vec<NodeId> {

@@ -38,6 +38,7 @@ use crate::machine::{
 pub(super) fn samples() -> Vec<Command> {
     let header = |id: &str| {
         Box::new(RunHeader {
+            context: None,
             id: id.parse().unwrap(),
             workflow: "recommend".to_owned(),
             definition: digest_of(b"{}"),
@@ -357,6 +358,7 @@ fn short_lived_entries() -> Command {
             key: "recommend/0/1".to_owned(),
             tags: BTreeMap::from([("team".to_owned(), "ads".to_owned())]),
             values: Some(BTreeMap::from([("rate".to_owned(), json!(0.5))])),
+            time: None,
         },
     ];
     let start = |occasion| Start {

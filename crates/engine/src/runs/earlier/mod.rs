@@ -45,15 +45,25 @@ shard_call! {
         pub(crate) run: RunId,
         pub(crate) owner: Owner,
         pub(crate) residency: Residency,
+        /// Also returns a run that has not ended.
+        #[serde(default)]
+        pub(crate) may_run: bool,
     } -> Box<Opened>;
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Opened {
-    header: RunHeader,
-    status: RunStatus,
+    pub(crate) header: RunHeader,
+    pub(crate) status: RunStatus,
     /// As JSON, with the callees of a dynamic workflow.
     definition: Bytes,
+}
+
+impl Opened {
+    pub(crate) fn plan(&self, node: &Node) -> Result<Arc<Plan>, EngineError> {
+        let load = || Ok(Some(self.definition.clone()));
+        node.definitions().get(&digest_of(&self.definition), load)
+    }
 }
 
 impl ShardCall for OpenEarlier {
@@ -75,7 +85,7 @@ impl ShardCall for OpenEarlier {
                 "name a run with the owner of the new one",
             ));
         }
-        if status.state == RunState::Running {
+        if status.state == RunState::Running && !self.may_run {
             return Err(refusal(
                 format!("run {run} has not ended"),
                 format!("wait for its end, or stop it with `mesonctl cancel {run}`"),
@@ -117,7 +127,7 @@ impl ShardCall for ReadRecords {
 }
 
 impl OpenEarlier {
-    async fn send(self, node: &Node) -> Result<Box<Opened>, EngineError> {
+    pub(crate) async fn send(self, node: &Node) -> Result<Box<Opened>, EngineError> {
         node.call(&ShardKey::run(&self.run), self).await
     }
 
@@ -129,14 +139,8 @@ impl OpenEarlier {
                 Err(error) if !error.is_transient() && !all.is_empty() => break,
                 opened => *opened?,
             };
-            let Opened {
-                header,
-                status,
-                definition,
-            } = opened;
-            let plan: Arc<Plan> = node
-                .definitions()
-                .get(&digest_of(&definition), || Ok(Some(definition.clone())))?;
+            let plan = opened.plan(node)?;
+            let Opened { header, status, .. } = opened;
             let mut records = read_records(node, &self.run).await?;
             let next = header
                 .from
@@ -194,9 +198,23 @@ pub(crate) async fn admit(
         run: origin.run.clone(),
         owner: owner.clone(),
         residency: definition.residency.clone(),
+        may_run: false,
     };
     let opened = *open.send(node).await?;
-    let header = opened.header;
+    let header = &opened.header;
+    check_workflow(header, definition)?;
+    origin.time = header.time().at;
+    if origin.repeat.is_empty() && origin.reuse.is_empty() {
+        return Ok(());
+    }
+    check_named_steps(origin, opened.plan(node)?.definition())
+}
+
+/// Fails unless the earlier run is of the same workflow.
+pub(crate) fn check_workflow(
+    header: &RunHeader,
+    definition: &Definition,
+) -> Result<(), EngineError> {
     if header.workflow != definition.name {
         return Err(refusal(
             format!(
@@ -209,15 +227,7 @@ pub(crate) async fn admit(
             ),
         ));
     }
-    origin.time = header.nominal_time();
-    if origin.repeat.is_empty() && origin.reuse.is_empty() {
-        return Ok(());
-    }
-    let bytes = opened.definition;
-    let earlier = node
-        .definitions()
-        .get(&digest_of(&bytes), || Ok(Some(bytes.clone())))?;
-    check_named_steps(origin, earlier.definition())
+    Ok(())
 }
 
 /// Refuses a name that would have no effect.
@@ -226,7 +236,7 @@ fn check_named_steps(origin: &Origin, earlier: &Definition) -> Result<(), Engine
     let (mut steps, mut workflows, mut is_open) = (BTreeMap::new(), vec![earlier], false);
     while let Some(workflow) = workflows.pop() {
         for (_, step) in workflow.steps() {
-            is_open |= step.options.dynamic && !std::ptr::eq(workflow, earlier);
+            is_open |= step.dynamic.is_some() && !std::ptr::eq(workflow, earlier);
             let calls = matches!(step.kind, StepKind::Workflow { .. });
             if let StepKind::Workflow { definition, .. } = &step.kind {
                 workflows.push(definition);
@@ -292,7 +302,7 @@ pub(crate) async fn child(
         if summary::find(node, &open.run).await?.is_some() {
             let header = open.send(node).await?.header;
             return Ok(Some(Origin {
-                time: header.nominal_time(),
+                time: header.time().at,
                 run: header.id,
                 changed: changed.clone(),
                 ..of_caller.clone()

@@ -356,13 +356,7 @@ fn pool_of(
     plan: &Plan,
 ) -> impl Fn(&Step, &IterPath, &StepRecord) -> PoolStatus {
     move |step: &Step, path: &IterPath, record: &StepRecord| {
-        let task = TaskId {
-            run: run.clone(),
-            step: step.name.clone(),
-            path: path.clone(),
-            attempt: record.attempt,
-            rank: 0,
-        };
+        let task = TaskId::of_attempt(run, &step.name, path, record.attempt);
         let mut route = node.route(run, &step.pool, plan.regions_of(step));
         let place = record.place.as_deref();
         route.set_pool(place.map_or("", |place| place.pool.as_str()));

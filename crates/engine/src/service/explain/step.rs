@@ -36,10 +36,8 @@ pub(crate) struct StepStatus {
     /// Set if the broker may know more about this attempt.
     pub(crate) queued: Option<QueuedAttempt>,
     /// The slots that it needs first.
-    #[serde(default)]
     pub(crate) claims: Vec<Claim>,
     /// Set if the step waits, and the run is paused.
-    #[serde(default)]
     pub(crate) paused: Option<PauseView>,
 }
 
@@ -48,16 +46,13 @@ pub(crate) struct StepStatus {
 pub(crate) struct UnfinishedSteps {
     pub(crate) state: RunState,
     /// Set if the run is stuck.
-    #[serde(default)]
     pub(crate) stuck: Option<String>,
     /// Set if the run is paused.
-    #[serde(default)]
     pub(crate) paused: Option<PauseView>,
     pub(crate) steps: Vec<StepStatus>,
     /// Number of steps left out.
     pub(crate) more: usize,
     /// Set if the run is queued.
-    #[serde(default)]
     pub(crate) slot: Option<Claim>,
 }
 
@@ -174,13 +169,7 @@ pub(crate) fn step_status(
     }
     // The broker of an unreachable pool is asked too. It may answer, and know the reason.
     let waits = matches!(record.state, StepState::Requested | StepState::Ready);
-    let task = TaskId {
-        run: header.id.clone(),
-        step: step.name.clone(),
-        path: instance.path.clone(),
-        attempt: record.attempt,
-        rank: 0,
-    };
+    let task = TaskId::of_attempt(&header.id, &step.name, &instance.path, record.attempt);
     if record.phase == StepPhase::Attempt && record.state == StepState::Ready {
         status.claims = claims_of(records, header, step, &task);
     }
@@ -371,6 +360,13 @@ fn describe(record: &StepRecord, kind: &StepKind) -> String {
         return "the search has stopped this trial; it continues if later trials are worse and it has a checkpoint".to_owned();
     }
     if let (StepPhase::BackOff, Some(at), Some(failure)) = (record.phase, record.timer, failure) {
+        if failure.cause() == meson_core::run::FailureCause::DataMissing {
+            return format!(
+                "waiting for its data: {}; the next look is at {}",
+                failure.message,
+                at.to_rfc3339()
+            );
+        }
         return format!(
             "attempt {} failed ({}); the next attempt starts at {}",
             record.attempt.0,

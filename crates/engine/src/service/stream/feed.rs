@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use dashmap::DashMap;
 use meson_consensus::{Shard, ShardId};
+use meson_core::automation::backfills::Backfill;
+use meson_core::automation::outbox::workflow_of;
 use meson_core::automation::workflows::WorkflowEntry;
 use meson_protocol::api::{RunSummary, WorkflowView};
 use serde::{Deserialize, Serialize};
@@ -115,11 +117,12 @@ fn state_of(reader: &Reader, object: Announced) -> Result<Option<Changed>, Engin
             Err(error) => Err(error),
         },
         Announced::Entry(entry) => {
-            let Some(name) = entry.strip_prefix(WorkflowEntry::TABLE) else {
+            let of_backfill = entry.strip_prefix(Backfill::TABLE).map(workflow_of);
+            let Some(name) = entry.strip_prefix(WorkflowEntry::TABLE).or(of_backfill) else {
                 return Ok(None);
             };
             Ok(Some(match reader.entry(name)? {
-                Some(stored) => Changed::Workflow(Box::new(workflow_view(stored))),
+                Some(stored) => Changed::Workflow(Box::new(workflow_view(reader, stored)?)),
                 None => Changed::NoWorkflow(name.to_owned()),
             }))
         }

@@ -77,10 +77,7 @@ impl StepState {
             return;
         }
         if self.has_broker {
-            actions.push(Action::Kill {
-                rank: 0,
-                agent: None,
-            });
+            actions.push(Action::WITHDRAW);
         }
         self.has_broker = false;
         self.pool.clone_from(&pool);

@@ -142,16 +142,7 @@ impl StepState {
                     "a task from a lost part of the history has the number of this attempt",
                 );
                 // Only after the commit: for a deposed leader, each task of its successor looks like this.
-                let mut then = vec![
-                    Action::Kill {
-                        rank: 0,
-                        agent: None,
-                    },
-                    Action::Kill {
-                        rank: update.task.rank,
-                        agent: update.agent.clone(),
-                    },
-                ];
+                let mut then = Vec::from(stop_stray_task(update));
                 then.extend(acknowledgement(update));
                 self.end(outcome, Measured::default(), then, actions);
                 false
@@ -175,14 +166,7 @@ impl StepState {
                         "a task of the gang was running before the gang was placed",
                     ),
                 };
-                actions.push(Action::Kill {
-                    rank: 0,
-                    agent: None,
-                });
-                actions.push(Action::Kill {
-                    rank: update.task.rank,
-                    agent: update.agent.clone(),
-                });
+                actions.extend(stop_stray_task(update));
                 let ack = Vec::from_iter(acknowledgement(update));
                 self.end(outcome, Measured::default(), ack, actions);
                 false
@@ -324,6 +308,12 @@ impl StepState {
             self.start_launch_timer(actions);
         }
     }
+}
+
+/// Withdraws an attempt without a placement, and kills the task that has sent an update for it.
+fn stop_stray_task(update: &Update) -> [Action; 2] {
+    let (rank, agent) = (update.task.rank, update.agent.clone());
+    [Action::WITHDRAW, Action::Kill { rank, agent }]
 }
 
 /// Returns whether an update is a failure that no executor has sent, for example because the pool cannot run the attempt.

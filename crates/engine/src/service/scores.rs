@@ -2,24 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use actix_web::HttpResponse;
-use actix_web::web::{Data, Path, Query};
-use meson_artifacts::{Error, LogKey, Store};
+use meson_artifacts::{Error, LogKey, Store, Stores};
 use meson_core::definition::{Definition, NodeKind};
-use meson_core::ids::{NodeId, RunId};
+use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_core::run::Reuse;
 use meson_core::run::view::{RunView, StepView};
-use meson_engine::ErrorKind;
 use meson_protocol::api::{CurveView, RunScores, ScoreView};
-use serde::Deserialize;
 use serde_json::Value;
-use utoipa::IntoParams;
 
-use crate::error::Refusal;
-use crate::logs::task_id;
-use crate::options::ApiOptions;
-use crate::runs::run_id;
-use crate::training::views;
+use super::Engine;
+use crate::foundation::boxed;
+use crate::foundation::error::{EngineError, ErrorKind};
+use crate::runs::curves::views;
 
 /// Maximum number of runs through which a reused result is followed.
 const MAX_REUSES: usize = 32;
@@ -32,26 +26,31 @@ struct Execution {
     reuse: Option<String>,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ScoresQuery {
-    /// The task that has produced a version. Its iteration then represents the steps of its loop.
-    task: Option<String>,
+impl Engine {
+    /// Returns the settings and the scores of a run. The iteration of `task` represents the steps of its loop.
+    ///
+    /// # Errors
+    /// The run does not exist, or a shard or a store is unavailable.
+    #[boxed]
+    pub async fn scores(
+        &self,
+        stores: Option<&Stores>,
+        run: &RunId,
+        task: Option<TaskId>,
+    ) -> Result<RunScores, EngineError> {
+        read(self, stores, run.clone(), task).await
+    }
 }
 
-pub(crate) async fn show(
-    state: Data<ApiOptions>,
-    run: Path<String>,
-    query: Query<ScoresQuery>,
-) -> Result<HttpResponse, Refusal> {
-    let id = run_id(&run)?;
-    let run = state.engine.run(&id).await?.run;
-    let keys = state
-        .stores
-        .summaries(&run.id, None)
-        .await
-        .map_err(unreadable)?;
-    let lost = state.engine.attempts_without_store(&id).await?;
+async fn read(
+    engine: &Engine,
+    stores: Option<&Stores>,
+    id: RunId,
+    task: Option<TaskId>,
+) -> Result<RunScores, EngineError> {
+    let run = engine.run(&id).await?.run;
+    let keys = summaries(stores, &run.id, None).await?;
+    let lost = engine.attempts_without_store(&id).await?;
     let mut found = RunScores {
         settings: run
             .params
@@ -70,9 +69,9 @@ pub(crate) async fn show(
             .settings
             .insert("command".to_owned(), command.as_str().into());
     }
-    let mut winners = best_trials(&state, &id, &run).await?;
-    if let Some(task) = query.task.as_deref().filter(|it| !it.is_empty()) {
-        let (task, definition) = (task_id(task)?, state.engine.definition(&id).await?);
+    let mut winners = best_trials(engine, &id, &run).await?;
+    if let Some(task) = task {
+        let definition = engine.definition(&id).await?;
         let own = loop_of(&definition, &task.step);
         let neighbors = run
             .steps
@@ -82,15 +81,15 @@ pub(crate) async fn show(
     }
     for step in &run.steps {
         let execution = match winners.remove(&step.name) {
-            Some(trial) => iteration(&state, &id, step, &trial).await?,
-            None => only_execution(&state, &id, step).await?,
+            Some(trial) => iteration(engine, &id, step, &trial).await?,
+            None => only_execution(engine, &id, step).await?,
         };
         let mut curves = Vec::new();
         if let Some(execution) = execution {
             let items = execution.items.clone();
             curves = curves_of(&keys, &step.name, &execution).await?;
             if curves.is_empty() {
-                curves = reused_curves(&state, &run, &step.name, execution).await?;
+                curves = reused_curves(engine, stores, &run, &step.name, execution).await?;
             }
             for (name, value) in items.into_iter().filter(|_| !curves.is_empty()) {
                 let name = match found.settings.get(&name).is_some_and(|it| *it != value) {
@@ -105,11 +104,25 @@ pub(crate) async fn show(
         }
         found.scores.extend(curves.into_iter().map(score));
     }
-    Ok(HttpResponse::Ok().json(found))
+    Ok(found)
 }
 
-fn unreadable(error: Error) -> Refusal {
-    Refusal::store("read metrics", &error)
+fn unreadable(error: Error) -> EngineError {
+    EngineError::Unavailable {
+        action: "read metrics",
+        reason: error.to_string(),
+    }
+}
+
+async fn summaries(
+    stores: Option<&Stores>,
+    run: &str,
+    step: Option<&str>,
+) -> Result<Vec<(LogKey, Store)>, EngineError> {
+    match stores {
+        Some(stores) => stores.summaries(run, step).await.map_err(unreadable),
+        None => Ok(Vec::new()),
+    }
 }
 
 /// Returns the innermost loop around a step.
@@ -129,17 +142,21 @@ fn loop_of(definition: &Definition, step: &str) -> Option<NodeId> {
 
 /// Returns the best iteration of each finished search by its step.
 async fn best_trials(
-    state: &ApiOptions,
+    engine: &Engine,
     id: &RunId,
     run: &RunView,
-) -> Result<BTreeMap<String, String>, Refusal> {
+) -> Result<BTreeMap<String, String>, EngineError> {
     let mut found = BTreeMap::new();
-    for chooser in run.steps.iter().filter(|it| it.kind == "best_trial") {
-        let definition = state.engine.definition(id).await?;
+    for chooser in run
+        .steps
+        .iter()
+        .filter(|it| it.program == meson_core::definition::Program::BestTrial)
+    {
+        let definition = engine.definition(id).await?;
         let search = definition
             .step_named(&chooser.name)
             .and_then(|(_, it)| definition.trials_of(it));
-        let Some(((_, trials, _), best)) = search.zip(only_execution(state, id, chooser).await?)
+        let Some(((_, trials, _), best)) = search.zip(only_execution(engine, id, chooser).await?)
         else {
             continue;
         };
@@ -161,26 +178,26 @@ fn inside(outer: &str, number: u64) -> String {
 
 /// Returns the step itself, its last round, or its only iteration. `None`: it has several iterations, or none.
 async fn only_execution(
-    state: &ApiOptions,
+    engine: &Engine,
     id: &RunId,
     step: &StepView,
-) -> Result<Option<Execution>, Refusal> {
+) -> Result<Option<Execution>, EngineError> {
     match (&step.iterations, step.round) {
-        (None, None) => iteration(state, id, step, "").await,
+        (None, None) => iteration(engine, id, step, "").await,
         (None, Some(round)) => {
-            iteration(state, id, step, &round.saturating_sub(1).to_string()).await
+            iteration(engine, id, step, &round.saturating_sub(1).to_string()).await
         }
-        (Some(all), None) if all.total == 1 => next_iteration(state, id, step, None).await,
+        (Some(all), None) if all.total == 1 => next_iteration(engine, id, step, None).await,
         (Some(_), _) => Ok(None),
     }
 }
 
 async fn iteration(
-    state: &ApiOptions,
+    engine: &Engine,
     id: &RunId,
     step: &StepView,
     position: &str,
-) -> Result<Option<Execution>, Refusal> {
+) -> Result<Option<Execution>, EngineError> {
     if position.is_empty() {
         return Ok(Some(Execution {
             iteration: String::new(),
@@ -194,7 +211,7 @@ async fn iteration(
     // An outer position sorts before all positions in it.
     let after = before.map_or_else(|| outer.to_owned(), |it| inside(outer, it));
     let next = next_iteration(
-        state,
+        engine,
         id,
         step,
         Some(after.as_str()).filter(|it| !it.is_empty()),
@@ -204,12 +221,12 @@ async fn iteration(
 }
 
 async fn next_iteration(
-    state: &ApiOptions,
+    engine: &Engine,
     id: &RunId,
     step: &StepView,
     after: Option<&str>,
-) -> Result<Option<Execution>, Refusal> {
-    let page = state.engine.iterations(id, &step.name, after, 1).await?;
+) -> Result<Option<Execution>, EngineError> {
+    let page = engine.iterations(id, &step.name, after, 1).await?;
     Ok(page.items.into_iter().next().map(|it| Execution {
         iteration: it.iteration,
         items: it.items,
@@ -222,7 +239,7 @@ async fn curves_of(
     keys: &[(LogKey, Store)],
     step: &str,
     execution: &Execution,
-) -> Result<Vec<CurveView>, Refusal> {
+) -> Result<Vec<CurveView>, EngineError> {
     let own = keys
         .iter()
         .filter(|(it, _)| it.step == step && it.iteration == execution.iteration);
@@ -233,21 +250,22 @@ async fn curves_of(
 
 /// Returns the curves from the run that has computed a reused result, if that run still has the same result.
 async fn reused_curves(
-    state: &ApiOptions,
+    engine: &Engine,
+    stores: Option<&Stores>,
     run: &RunView,
     step: &str,
     mut execution: Execution,
-) -> Result<Vec<CurveView>, Refusal> {
+) -> Result<Vec<CurveView>, EngineError> {
     let prefix = Reuse::From(String::new()).to_string();
     for _ in 0..MAX_REUSES {
         let source = execution
             .reuse
             .as_deref()
             .and_then(|it| it.strip_prefix(&prefix));
-        let Some(id) = source.and_then(|it| run_id(it).ok()) else {
+        let Some(id) = source.and_then(|it| it.parse::<RunId>().ok()) else {
             break;
         };
-        let source = match state.engine.run(&id).await {
+        let source = match engine.run(&id).await {
             Err(error) if error.kind() == ErrorKind::NotFound => break,
             source => source?.run,
         };
@@ -257,15 +275,11 @@ async fn reused_curves(
             .iter()
             .find(|it| it.name == step && source.owner == run.owner);
         let Some(same) = same else { break };
-        let earlier = iteration(state, &id, same, &execution.iteration).await?;
+        let earlier = iteration(engine, &id, same, &execution.iteration).await?;
         let Some(earlier) = earlier.filter(|it| it.outputs == execution.outputs) else {
             break;
         };
-        let keys = state
-            .stores
-            .summaries(&source.id, Some(step))
-            .await
-            .map_err(unreadable)?;
+        let keys = summaries(stores, &source.id, Some(step)).await?;
         let curves = curves_of(&keys, step, &earlier).await?;
         if !curves.is_empty() {
             return Ok(curves);
