@@ -135,12 +135,7 @@ impl Coordinator {
         claim.admit(&mut config).await?;
         let is_drill = claim.notes.is_drill;
 
-        let listen: std::net::SocketAddr = config
-            .http
-            .listen
-            .parse()
-            .context("invalid address in http.listen")?;
-        let listener = Api::bind(listen)?;
+        let listener = Api::bind(config.http.address()?)?;
         let for_jobs = config.for_jobs.map(Api::bind).transpose()?;
         let for_jobs = for_jobs.and_then(|it| Some((it, https.take()?)));
         let starting = Starting::serve(&listener, https.clone(), "it is opening its data")?;
@@ -183,6 +178,8 @@ impl Coordinator {
             .iter()
             .filter_map(|it| Some((it.name().to_owned(), it.prices()?.checked().ok()?)));
         options.prices = prices.collect();
+        options.pool_addresses = config.pool_addresses();
+        options.spools = config.spools();
         options.region.clone_from(&config.node.region);
         options.timing.pool_failover = config.failover.after();
         options.limits.run_attempts = config.runs.attempts;

@@ -1,22 +1,28 @@
 //! `mesond copy-store`: copies the logs and files in one store to another one, while the cluster works.
 
-use std::path::Path;
-
 use meson_artifacts::{OnlyCopies, Store};
 
+use crate::Configuration;
 use crate::check::open_stores;
 use crate::config::{Config, ConfigError};
 
 /// The name of `[store]` in the flags.
 const DEFAULT: &str = "default";
 
-pub(crate) async fn run(
-    path: &Path,
-    node: Option<u64>,
-    from: &str,
-    to: &str,
-) -> anyhow::Result<()> {
-    let stores = open_stores(&Config::read(path, node)?)?;
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    file: Configuration,
+    /// The region whose store is read, or `default`.
+    #[arg(long, value_name = "REGION")]
+    from: String,
+    /// The region whose store gets the copies, or `default`.
+    #[arg(long, value_name = "REGION")]
+    to: String,
+}
+
+pub(crate) async fn run(Options { file, from, to }: Options) -> anyhow::Result<()> {
+    let stores = open_stores(&Config::read(&file.config, file.node)?)?;
     let refuse =
         |problem: String| ConfigError::Argument(format!("cannot copy the store: {problem}"));
     let named = |name: &str| -> Result<&Store, ConfigError> {
@@ -35,7 +41,7 @@ pub(crate) async fn run(
                 ))
             })
     };
-    let (from, to) = (named(from)?, named(to)?);
+    let (from, to) = (named(&from)?, named(&to)?);
     if from.region == to.region {
         return Err(
             refuse("--from and --to name the same store; change one of them".to_owned()).into(),

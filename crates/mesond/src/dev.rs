@@ -4,7 +4,6 @@
 //! the same data folder, the executors reconnect to their agents. SIGINT and SIGTERM stop everything, steps
 //! included.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -16,19 +15,18 @@ use anyhow::Context;
 use clap::Args;
 use futures::future::join_all;
 use meson_api::{LocalFolders, WebFile};
-use meson_artifacts::StoreConfig;
 use meson_core::units::Timestamp;
 use meson_protocol::{gpus, secret, shell};
 use minimesos::master::{MasterError, MasterHandle, MasterOptions};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde_json::json;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use crate::config::{
-    AnyPool, CircuitBreaker, Config, ConfigError, CredentialFile, Executor, Failover, Http,
-    MasterNames, MemoryMode, Node, Pacing, Packing, Pool, PoolEncoding, Retention, Runs, Snapshots,
-    StoreSections, Tls, Traces, Verification, worker_life_s,
+    AnyPool, Config, ConfigError, CredentialFile, Executor, MemoryMode, Packing, Pool, Retention,
+    worker_life_s,
 };
 use crate::coordinator::Coordinator;
 use crate::watchdog::Watchdog;
@@ -124,7 +122,7 @@ pub(crate) async fn run(mut options: Options, interface: &'static [WebFile]) -> 
         // Runs of this machine must not continue on Slurm, nor the reverse.
         let data = prepare(&options.data.join("slurm"))?;
         let pool = login_node::pool(partition, &data, &executor()?).await?;
-        let mut config = config(&options, &data, AnyPool::Slurm(pool));
+        let mut config = config(&options, &data, AnyPool::Slurm(pool))?;
         login_node::open_to_jobs(&mut config, &data)?;
         (config, None, Vec::new())
     } else {
@@ -136,7 +134,7 @@ pub(crate) async fn run(mut options: Options, interface: &'static [WebFile]) -> 
         };
         let agents = (1..=options.agents).map(agent).collect();
         let pool = AnyPool::Mesos(pool(&options, &data, &master)?);
-        (config(&options, &data, pool), Some(master), agents)
+        (config(&options, &data, pool)?, Some(master), agents)
     };
     let token = options.data.join(TOKEN);
     if options.needs_tokens {
@@ -369,108 +367,64 @@ fn executor() -> anyhow::Result<PathBuf> {
     Ok(executor)
 }
 
-fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
-    Config {
-        node: Node {
-            id: 1,
-            cluster: "dev".to_owned(),
-            region: "local".to_owned(),
-            zone: String::new(),
-            data: data.join("coordinator"),
-            disk_reserve_mb: None,
-            secret: Some(data.join("secret")),
-            shards: Some(4),
-        },
-        http: Http {
-            listen: options.http.clone(),
-            advertise: Vec::new(),
-            follows_members: false,
-            tokens: None,
-            insecure: options.all_users,
-            tls: Tls::Off,
-            streams: 1_000,
-            run_page: None,
-        },
-        cluster: None,
-        snapshots: Snapshots::default(),
-        retention: Retention::forever(),
-        verification: Verification::default(),
-        store: StoreSections {
-            default: StoreConfig::new(format!("file://{}", data.join(STORE).display())),
-            ..StoreSections::default()
-        },
-        pools: vec![pool],
+/// Returns the configuration. Keys that it does not name have the same defaults as in a file.
+fn config(options: &Options, data: &Path, pool: AnyPool) -> anyhow::Result<Config> {
+    let mut config: Config = serde_json::from_value(json!({
+        "node": {"id": 1, "cluster": "dev", "region": "local", "data": "", "shards": 4},
+        "http": {"listen": options.http, "insecure": options.all_users},
+        "store": {"url": format!("file://{}", data.join(STORE).display())},
+        "pool": [],
         // One machine runs few steps at a time. A large run must not delay the others.
-        runs: Runs {
-            attempts: 200,
-            ..Runs::default()
-        },
-        failover: Failover::default(),
-        notify: None,
-        sign_on: [].into(),
-        traces: Traces::default(),
-        machine: options
-            .resources
-            .is_none()
-            .then(|| (processors(), memory_mib())),
-        for_jobs: None,
-        shells: Some(data.join(SHELLS).display().to_string()),
-        local: Some(LocalFolders {
-            all: data.to_owned(),
-            store: data.join(STORE),
-            caches: data.join(CACHES),
-        }),
+        "runs": {"attempts": 200},
+    }))?;
+    config.node.data = data.join("coordinator");
+    config.node.secret = Some(data.join("secret"));
+    config.pools = vec![pool];
+    config.retention = Retention::forever();
+    config.notify = None;
+    if options.resources.is_none() {
+        config.machine = Some((processors(), memory_mib()));
     }
+    config.shells = Some(data.join(SHELLS).display().to_string());
+    config.local = Some(LocalFolders {
+        all: data.to_owned(),
+        store: data.join(STORE),
+        caches: data.join(CACHES),
+    });
+    Ok(config)
 }
 
 fn pool(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Result<Pool> {
     let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
+    let command = executor()?.display().to_string();
+    let required = json!({"masters": [master.url()], "executor": {"command": command}});
+    let usual: Pool = serde_json::from_value(required)?;
     Ok(Pool {
-        prices: None,
-        spark: Default::default(),
-        name: "default".to_owned(),
-        region: String::new(),
-        masters: MasterNames(vec![master.url()]),
-        encoding: PoolEncoding::default(),
         credential: options.mesos_token(data).map(|secret_file| CredentialFile {
             principal: "meson".to_owned(),
             secret_file,
         }),
-        tls: None,
-        role: "*".to_owned(),
         // Steps get the same rights as the user who started this program.
         user: Some(system::user_name()),
-        users: BTreeMap::new(),
-        container_user: None,
         mounts: vec!["*".to_owned()],
         gang_network: Some("host".to_owned()),
         executor: Executor {
-            command: executor()?.display().to_string(),
-            uri: None,
             cpus: EXECUTOR_CPUS,
             mem: EXECUTOR_MIB,
             cache: data.join(CACHES).display().to_string(),
-            cache_size: None,
             // Without a value, the executor would take the limit of a container around `mesond dev` for
             // its own.
             memory: Some(match options.enforce_memory {
                 Some(MemoryLimit::Steps) => MemoryMode::Enforce,
                 Some(MemoryLimit::Agents) | None => MemoryMode::Measure,
             }),
+            ..usual.executor
         },
         keep_gpus: false,
-        gpus: true,
-        revocable: false,
-        region_aware: true,
-        owner_roles: BTreeMap::new(),
-        constrain_offers: true,
-        vacate_before_s: None,
-        pacing: Pacing::default(),
-        circuit_breaker: CircuitBreaker::default(),
         packing: Packing::Spread,
         environment: FOR_EXECUTORS.into_iter().filter_map(variable).collect(),
         worker_life_s: worker_life_s(),
-        owners: [].into(),
+        ..usual
     })
 }
 

@@ -49,7 +49,8 @@ fn is_misconfigured(error: &anyhow::Error) -> bool {
                     | OpenError::Diverged { .. }
             )
         )
-        || error.chain().any(is_file_permission)
+        // Only root may write to the folder below a mount, and the mount of a store can come later.
+        || (error.chain().any(is_file_permission) && !error.is::<meson_artifacts::Error>())
 }
 
 /// Returns whether the cause is an error of the file system that a restart cannot change.

@@ -85,16 +85,7 @@ enum Command {
     /// It creates the user, the folders and a systemd unit. It can be repeated, and replaces no data and no keys.
     Install(install::Options),
     /// Try the store, the pools, the certificates, the permissions and the other nodes of a configuration, and start nothing.
-    Check {
-        #[command(flatten)]
-        file: Configuration,
-        /// Also read files of each node through the others. Run a step in each pool, and wait this long for it, or else two minutes. The coordinator must be running.
-        #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "120")]
-        trial: Option<u64>,
-        /// For `mesond install`: fail if a store is not the one on which the cluster has agreed.
-        #[arg(long, hide = true)]
-        same_stores: bool,
-    },
+    Check(check::Options),
     /// Submit Slurm jobs as the user of this process, for a coordinator with another user on this machine.
     Submitter(submitter::Options),
     /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
@@ -106,16 +97,7 @@ enum Command {
     /// Make the cluster of this node the owner of its stores. It then deletes the files of other clusters there.
     TakeStore(Configuration),
     /// Copy the logs and files in one store to another one, before you retire its region. Confined data stays.
-    CopyStore {
-        #[command(flatten)]
-        file: Configuration,
-        /// The region whose store is read, or `default`.
-        #[arg(long, value_name = "REGION")]
-        from: String,
-        /// The region whose store gets the copies, or `default`.
-        #[arg(long, value_name = "REGION")]
-        to: String,
-    },
+    CopyStore(copy_store::Options),
     /// Mesos master or agent of `mesonctl chaos`.
     #[command(hide = true, subcommand)]
     Minimesos(Box<minimesos::Role>),
@@ -144,7 +126,7 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
     let command = Cli::parse().command;
     let usual = match command {
         // It prints the problems of connections itself.
-        Command::Check { .. } => format!("{LOG},meson_transport=error"),
+        Command::Check(_) => format!("{LOG},meson_transport=error"),
         _ => LOG.to_owned(),
     };
     let filter = EnvFilter::try_from_env("MESON_LOG").unwrap_or_else(|_| EnvFilter::new(usual));
@@ -154,30 +136,21 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
         .with_writer(std::io::stderr)
         .init();
     meson_certs::install_crypto();
+    // These only print a report. The others must not end without a reason.
+    if matches!(command, Command::Check(_) | Command::FindSecrets(_)) {
+        meson_procfs::exit_if_output_is_closed();
+    }
     let outcome = match command {
         Command::Dev(options) => system::run(dev::run(options, interface)),
         Command::Start(it) => system::run(coordinator::run(it.config, it.node, interface)),
-        Command::Check {
-            file,
-            trial,
-            same_stores,
-        } => {
-            let trial = trial.map(Duration::from_secs);
-            system::run(
-                async move { check::run(&file.config, file.node, trial, same_stores).await },
-            )
-        }
+        Command::Check(options) => system::run(check::run(options)),
         Command::Install(options) => system::run(install::run(options)),
         Command::Submitter(options) => system::run(submitter::run(options)),
         Command::Restore(options) => system::run(restore::run(options)),
         Command::FindSecrets(options) => find_secrets::run(&options),
         Command::Recover(options) => system::run(recover::run(options)),
-        Command::TakeStore(it) => {
-            system::run(async move { claim::take(&it.config, it.node).await })
-        }
-        Command::CopyStore { file, from, to } => {
-            system::run(async move { copy_store::run(&file.config, file.node, &from, &to).await })
-        }
+        Command::TakeStore(it) => system::run(claim::take(&it.config, it.node)),
+        Command::CopyStore(options) => system::run(copy_store::run(options)),
         Command::Minimesos(role) => system::run(role.run(Duration::from_millis(system::now().0))),
         Command::Agent(options) => system::run(agent::run(options)),
     };

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::certificates::Certificates;
 use crate::config::Config;
+use crate::notifier::cause;
 use crate::system;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -180,10 +181,6 @@ pub(crate) async fn successful(response: Response) -> anyhow::Result<Response> {
         response.text().await?
     );
     Ok(response)
-}
-
-fn cause(error: reqwest::Error) -> String {
-    anyhow::Error::new(error).root_cause().to_string()
 }
 
 fn ahead_seconds(response: &Response) -> Option<i64> {

@@ -69,9 +69,8 @@ impl Targets {
         let mut notification = notification.clone();
         // Clusters may have runs with the same id.
         notification.id = format!("{}:{}", self.cluster, notification.id);
-        let run = notification.data.run.as_str();
-        let page = self.run_page.as_ref();
-        notification.data.link = page.map(|page| page.replace("{run}", run));
+        let page = self.run_page.as_ref().zip(notification.data.run.as_ref());
+        notification.data.link = page.map(|(page, run)| page.replace("{run}", run.as_str()));
         let attempt = async {
             match address {
                 Address::Webhook { url, secret } => {
@@ -131,12 +130,8 @@ async fn request_accepted(request: RequestBuilder) -> Result<(), String> {
 
 /// Returns the innermost error. The outer ones contain the URL, which may be secret.
 pub(crate) fn cause(error: reqwest::Error) -> String {
-    let error = error.without_url();
-    let mut cause: &dyn std::error::Error = &error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
+    let error = anyhow::Error::new(error.without_url());
+    error.root_cause().to_string()
 }
 
 /// Runs a program with `input`. It must exit with status 0. Its standard error goes to this program's log.
@@ -186,7 +181,7 @@ mod tests {
             data: NotifiedRun {
                 workflow: "report".to_owned(),
                 version: Some(1),
-                run: "report-1".parse().unwrap(),
+                run: Some("report-1".parse().unwrap()),
                 owner: "".into(),
                 reason: Some(reason.to_owned()),
                 steps: Vec::new(),

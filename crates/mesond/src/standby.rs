@@ -119,13 +119,7 @@ pub(crate) async fn run(mut config: Config, reason: Unusable, judged: Stamp) -> 
             None => Outage::new(reason, true),
         },
     };
-    let listener = Api::bind(
-        config
-            .http
-            .listen
-            .parse()
-            .context("invalid address in http.listen")?,
-    )?;
+    let listener = Api::bind(config.http.address()?)?;
     let starting = Starting::serve(&listener, certificates.https()?, &outage.reason)?;
     let mut notes = Notes::read(data).unwrap_or_default();
     // The notes may be lost too. Replaced nodes can have a majority among themselves, and would repair this node with their data.

@@ -86,6 +86,7 @@ pub(crate) fn losses(config: &Config) -> Vec<Loss> {
                 members,
                 voters,
                 places,
+                config.pool_addresses(),
                 Missing::default(),
             )
         }

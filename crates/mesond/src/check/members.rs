@@ -5,10 +5,11 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
+use meson_artifacts::Store;
 use meson_engine::Coordinators;
 use meson_engine::bootstrap::Forecast;
 use meson_engine::settings::differences;
-use meson_protocol::api::{ClusterView, SettingsView};
+use meson_protocol::api::{ClusterView, SettingsView, SharedSettings};
 use tokio::time::sleep;
 
 use super::report::{Report, warn};
@@ -78,6 +79,21 @@ impl Members {
             }
         }
         Self { presence, view }
+    }
+
+    /// Returns whether a member has a pool with the `own` settings.
+    pub(super) fn use_pool(&self, name: &str, own: &SharedSettings) -> bool {
+        let prefix = format!("pool.{name}.");
+        let mut all = self.view.iter().flat_map(|it| &it.nodes);
+        all.any(|node| {
+            let mut keys = own.iter().filter(|it| it.0.starts_with(&prefix)).peekable();
+            keys.peek().is_some() && keys.all(|(key, value)| node.values.get(key) == Some(value))
+        })
+    }
+
+    pub(super) fn use_store(&self, store: &Store) -> bool {
+        let mut known = self.view.iter().flat_map(|it| it.stores.values());
+        known.any(|it| it.was_at(store.blobs.place()))
     }
 
     /// Takes the steps of a start that change nothing. Returns whether the node would begin a new cluster.

@@ -24,20 +24,29 @@ use crate::claim::Claim;
 use crate::config::Config;
 use crate::nodes::{self, Nodes};
 use crate::notifier::Targets;
-use crate::{pools, store, topology, traces};
+use crate::{Configuration, pools, store, topology, traces};
 
-/// Prints one line for each part, and what stops without each part of the cluster. `trial` is the time for a step in each pool.
-/// With `same_stores`, a store that would replace one of the cluster is a problem.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    file: Configuration,
+    /// Also read files of each node through the others. Run a step in each pool, and wait this long for it, or else two minutes. The coordinator must be running.
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "120")]
+    trial: Option<u64>,
+    /// For `mesond install`: fail if a store is not the one on which the cluster has agreed.
+    #[arg(long, hide = true)]
+    same_stores: bool,
+    /// For `mesond install`: the settings of the pools and stores have not changed on this machine, so their outage is no mistake.
+    #[arg(long, hide = true)]
+    same_places: bool,
+}
+
+/// Prints one line for each part, and what stops without each part of the cluster.
 ///
 /// # Errors
 /// The configuration is invalid, or a part has a problem.
-pub(crate) async fn run(
-    path: &Path,
-    node: Option<u64>,
-    trial: Option<Duration>,
-    same_stores: bool,
-) -> anyhow::Result<()> {
-    let mut config = Config::read(path, node)?;
+pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
+    let mut config = Config::read(&options.file.config, options.file.node)?;
     let mut report = Report::default();
     check_files(&config, &mut report);
     let (losses, nodes) = (topology::losses(&config), Nodes::new(&config));
@@ -53,19 +62,28 @@ pub(crate) async fn run(
             )],
         ),
         Ok(stores) => {
-            check_stores(&config, &stores, &members, same_stores, &mut report).await;
-            skip_unreachable_pools(&mut config);
+            check_stores(&config, &stores, &members, &options, &mut report).await;
+            skip_unserved_pools(&mut config);
             match pools::brokers(&config, &stores).await {
                 Err(error) => report.part("pools", vec![error.to_string()]),
                 Ok(brokers) => {
+                    let own = nodes
+                        .as_ref()
+                        .map(|it| config.shared(it.secret()))
+                        .unwrap_or_default();
                     for pool in brokers.0 {
-                        report.part(&format!("pool {}", pool.name()), pool.problems().await);
+                        let part = format!("pool {}", pool.name());
+                        let is_in_use = options.same_places && members.use_pool(pool.name(), &own);
+                        match pool.problems().await {
+                            Ok(problems) => report.part(&part, problems),
+                            Err(outage) => report.outage(&part, outage, is_in_use),
+                        }
                     }
                 }
             }
         }
     }
-    match (trial, &nodes) {
+    match (options.trial.map(Duration::from_secs), &nodes) {
         (None, _) => {}
         (Some(_), Err(error)) => {
             report.part("trial", vec![format!("{}: {error:#}", trial::NOT_RUNNING)])
@@ -131,7 +149,7 @@ async fn check_stores(
     config: &Config,
     stores: &Stores,
     members: &Members,
-    same_stores: bool,
+    options: &Options,
     report: &mut Report,
 ) {
     let claim = match Claim::new(config, stores.clone()) {
@@ -142,23 +160,23 @@ async fn check_stores(
     if let Err(error) = &founds {
         report.part("start", vec![format!("{error:#}")]);
     }
+    let founds = matches!(founds, Ok(true));
     for danger in config.protect() {
-        match !danger.is_chosen && matches!(founds, Ok(true)) {
+        match !danger.is_chosen && founds {
             true => report.part("users", vec![danger.text]),
             // An existing cluster must be able to replace a machine.
             false => warn("users", &danger.text),
         }
     }
     for store in stores.all() {
-        let problem = store_problem(
-            store,
-            &claim,
-            members,
-            matches!(founds, Ok(true)),
-            same_stores,
-        )
-        .await;
-        report.part(&store.name(), Vec::from_iter(problem));
+        match store_problem(store, &claim, members, founds, options.same_stores).await {
+            Ok(problem) => report.part(&store.name(), Vec::from_iter(problem)),
+            Err(outage) => report.outage(
+                &store.name(),
+                outage,
+                options.same_places && members.use_store(store),
+            ),
+        }
     }
     let missing = topology::missing_places(config, stores);
     if !missing.is_empty() {
@@ -166,26 +184,27 @@ async fn check_stores(
     }
 }
 
-/// Removes the pools of other regions for which this node has no credentials, and prints a line for each.
-fn skip_unreachable_pools(config: &mut Config) {
-    let own = config.node.region.as_str();
-    config.pools.retain(|pool| {
+/// Removes the pools that this node cannot serve, and prints a line for each.
+fn skip_unserved_pools(config: &mut Config) {
+    for pool in std::mem::take(&mut config.pools) {
         let (name, region) = (pool.name(), pool.region());
-        let is_skipped = !region.is_empty() && region != own && pool.lacks_kubeconfig();
-        if is_skipped {
-            println!("skipped  pool {name}: its kubeconfig is not here; check it in {region}");
+        match config.is_served(&pool, &config.node.region) {
+            true => config.pools.push(pool),
+            false => println!(
+                "skipped  pool {name}: only a coordinator in {region} reaches it; check it there"
+            ),
         }
-        !is_skipped
-    });
+    }
 }
 
+/// Fails for a bucket that takes no file.
 async fn store_problem(
     store: &Store,
     claim: &Claim,
     members: &Members,
     founds: bool,
     same_stores: bool,
-) -> Option<String> {
+) -> Result<Option<String>, String> {
     // It comes first, so that nothing is written to a wrong place. The next lines report a store that does not respond.
     let identity = tokio::time::timeout(
         store::CHECK_TIMEOUT,
@@ -193,21 +212,25 @@ async fn store_problem(
     )
     .await;
     if let Ok(Ok(Some(problem))) = identity {
-        return Some(problem);
+        return Ok(Some(problem));
     }
     if let Some(problem) = store::problem(&store.blobs).await {
-        return Some(format!("{problem}; check [{}]", store.section()));
+        let problem = format!("{problem}; check [{}]", store.section());
+        return match store.blobs.url().starts_with("file://") {
+            true => Ok(Some(problem)),
+            false => Err(problem),
+        };
     }
     if let Err(problem) = store_features(&store.blobs).await {
-        return Some(format!("{problem}; check [{}]", store.section()));
+        return Ok(Some(format!("{problem}; check [{}]", store.section())));
     }
     let problem = async {
         identity??;
         claim.problem(store, founds).await
     };
-    problem
+    Ok(problem
         .await
-        .unwrap_or_else(|error| Some(format!("{error:#}")))
+        .unwrap_or_else(|error| Some(format!("{error:#}"))))
 }
 
 /// Returns why a running node would not use the store.

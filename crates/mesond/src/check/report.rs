@@ -23,6 +23,17 @@ impl Report {
         self.problems += problems.len();
     }
 
+    /// Reports a pool or a store that does not answer. One that the cluster uses must not block a repair.
+    pub(super) fn outage(&mut self, part: &str, problem: String, is_in_use: bool) {
+        match is_in_use {
+            true => warn(
+                part,
+                &format!("the cluster uses it, but it does not answer now: {problem}"),
+            ),
+            false => self.part(part, vec![problem]),
+        }
+    }
+
     pub(super) fn finish(self) -> Result<(), ConfigError> {
         match self.problems {
             0 => Ok(()),

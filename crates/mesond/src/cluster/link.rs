@@ -43,14 +43,26 @@ impl Link {
     async fn call(
         &self,
         to: NodeId,
+        urgency: transport::Urgency,
         service: Service,
         body: Bytes,
         limit: Duration,
     ) -> Result<Bytes, NetworkError> {
-        self.mesh
-            .call(peer(to), transport::Urgency::Call, service, body, limit)
-            .await
-            .map_err(|error| network_error(to, error))
+        let answer = self.mesh.call(peer(to), urgency, service, body, limit);
+        answer.await.map_err(|error| network_error(to, error))
+    }
+
+    async fn open(
+        &self,
+        to: NodeId,
+        urgency: transport::Urgency,
+        service: Service,
+        opening: Bytes,
+        limit: Duration,
+    ) -> Result<FrameStream, NetworkError> {
+        let opened = self.mesh.open(peer(to), urgency, service, opening, limit);
+        let (sender, receiver) = opened.await.map_err(|error| network_error(to, error))?;
+        Ok(stream(to, sender, receiver))
     }
 }
 
@@ -94,16 +106,8 @@ impl Network for Link {
                 Urgency::Snapshot => SNAPSHOT_TIMEOUT,
                 Urgency::Vote | Urgency::Append => RAFT_TIMEOUT,
             };
-            self.mesh
-                .call(
-                    peer(target),
-                    urgency(request.urgency),
-                    RAFT,
-                    body.freeze(),
-                    limit,
-                )
-                .await
-                .map_err(|error| network_error(target, error))
+            let urgency = urgency(request.urgency);
+            self.call(target, urgency, RAFT, body.freeze(), limit).await
         })
     }
 
@@ -112,21 +116,9 @@ impl Network for Link {
         target: NodeId,
         shard: ShardId,
     ) -> BoxFuture<'_, Result<FrameStream, NetworkError>> {
-        Box::pin(async move {
-            let opening = Bytes::copy_from_slice(&shard.get().to_be_bytes());
-            let opened = self
-                .mesh
-                .open(
-                    peer(target),
-                    transport::Urgency::Append,
-                    RAFT,
-                    opening,
-                    RAFT_TIMEOUT,
-                )
-                .await;
-            let (sender, receiver) = opened.map_err(|error| network_error(target, error))?;
-            Ok(stream(target, sender, receiver))
-        })
+        let opening = Bytes::copy_from_slice(&shard.get().to_be_bytes());
+        let urgency = transport::Urgency::Append;
+        Box::pin(self.open(target, urgency, RAFT, opening, RAFT_TIMEOUT))
     }
 
     fn received(&self, from: NodeId) -> u64 {
@@ -150,17 +142,12 @@ impl Coordinators for Link {
         bulk: bool,
         limit: Duration,
     ) -> BoxFuture<'_, Result<Bytes, NetworkError>> {
-        Box::pin(async move {
-            let urgency = if bulk {
-                transport::Urgency::Bulk
-            } else {
-                transport::Urgency::Call
-            };
-            self.mesh
-                .call(peer(to), urgency, ENGINE, body, limit)
-                .await
-                .map_err(|error| network_error(to, error))
-        })
+        let urgency = if bulk {
+            transport::Urgency::Bulk
+        } else {
+            transport::Urgency::Call
+        };
+        Box::pin(self.call(to, urgency, ENGINE, body, limit))
     }
 
     fn open(
@@ -169,18 +156,11 @@ impl Coordinators for Link {
         opening: Bytes,
         limit: Duration,
     ) -> BoxFuture<'_, Result<FrameStream, NetworkError>> {
-        Box::pin(async move {
-            let opened = self
-                .mesh
-                .open(peer(to), transport::Urgency::Call, ENGINE, opening, limit)
-                .await;
-            let (sender, receiver) = opened.map_err(|error| network_error(to, error))?;
-            Ok(stream(to, sender, receiver))
-        })
+        Box::pin(self.open(to, transport::Urgency::Call, ENGINE, opening, limit))
     }
 
     fn history(&self, of: NodeId, limit: Duration) -> BoxFuture<'_, Result<Bytes, NetworkError>> {
-        Box::pin(self.call(of, BOOTSTRAP, Bytes::new(), limit))
+        Box::pin(self.call(of, transport::Urgency::Call, BOOTSTRAP, Bytes::new(), limit))
     }
 
     fn links(&self) -> Vec<PeerLink> {

@@ -49,9 +49,8 @@ impl Router {
     }
 
     fn parts(&self) -> Result<(ConsensusNode, Engine), Refusal> {
-        self.lock().clone().ok_or_else(|| Refusal {
-            reason: "this coordinator is starting or stopping".to_owned(),
-        })
+        let parts = self.lock().clone();
+        parts.ok_or_else(|| Refusal::new("this coordinator is starting or stopping"))
     }
 
     fn admit(&self, from: PeerId) -> Result<(), Refusal> {
@@ -98,7 +97,9 @@ impl Handler for Router {
                     .outage
                     .as_ref()
                     .map_or_else(|| self.history().encode(), Outage::encode)),
-                Service(other) => Err(unknown(other)),
+                Service(other) => Err(Refusal::new(format!(
+                    "unknown service {other}; check that both coordinators have the same release"
+                ))),
             }
         })
     }
@@ -136,17 +137,7 @@ impl Handler for Router {
 fn shard_of(body: &[u8]) -> Result<ShardId, Refusal> {
     match body {
         [high, low, ..] => Ok(ShardId::new(u16::from_be_bytes([*high, *low]))),
-        _ => Err(Refusal {
-            reason: "the message contains no shard number".to_owned(),
-        }),
-    }
-}
-
-fn unknown(service: u8) -> Refusal {
-    Refusal {
-        reason: format!(
-            "unknown service {service}; check that both coordinators have the same release"
-        ),
+        _ => Err(Refusal::new("the message contains no shard number")),
     }
 }
 

@@ -1,7 +1,5 @@
 //! Access control of the HTTP API, from `[http]` and `[sign_on]`. Refuses configurations that would give strangers access.
 
-use std::net::SocketAddr;
-
 use meson_api::AccessOptions;
 use meson_sign_on::ProviderOptions;
 
@@ -76,8 +74,7 @@ impl Http {
     }
 
     fn is_public(&self) -> bool {
-        let listen = self.listen.parse::<SocketAddr>();
-        !listen.is_ok_and(|listen| listen.ip().is_loopback())
+        !self.address().is_ok_and(|listen| listen.ip().is_loopback())
     }
 }
 

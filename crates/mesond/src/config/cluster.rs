@@ -11,6 +11,8 @@ use meson_engine::{Group, ShapeError, check_groups, check_members};
 use meson_protocol::api::is_host_and_port;
 use serde::{Deserialize, Serialize};
 
+use super::problem::Problem;
+
 /// The cluster. Without this section, the coordinator is a cluster with one node.
 #[derive(Debug, Clone, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -27,7 +29,7 @@ pub(crate) struct Cluster {
     #[serde(default)]
     pub(crate) join: bool,
     /// `false`: a node whose data is lost, damaged or old stays out of service, instead of copying the data of the others.
-    #[serde(default = "on")]
+    #[serde(default = "super::pool_keys::yes")]
     pub(crate) repair: bool,
     #[serde(default)]
     pub(crate) timing: RaftTiming,
@@ -43,10 +45,6 @@ pub(crate) struct Cluster {
     /// [follows a new `addr`](../operations/nodes.md#change-addresses). A node that joins needs none.
     #[serde(default, rename = "member")]
     pub(crate) members: Vec<MemberEntry>,
-}
-
-fn on() -> bool {
-    true
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -115,9 +113,6 @@ impl Default for RaftTiming {
         }
     }
 }
-
-/// A configuration key, and the problem with its value.
-type Problem = (&'static str, String);
 
 /// Returns the address to listen on for a given address or URL: the same address if it has an IP address, or
 /// its port on all addresses if it has a host name.

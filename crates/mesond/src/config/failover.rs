@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::problem::{Problem, check_range};
+
 /// A pool moves to another coordinator after a leader election, which takes up to a second.
 const MIN_MS: u64 = 1_000;
 /// A week.
@@ -28,12 +30,8 @@ impl Default for Failover {
 
 impl Failover {
     /// Returns the key and the problem of an invalid value.
-    pub(super) fn check(self) -> Result<(), (&'static str, String)> {
-        if (MIN_MS..=MAX_MS).contains(&self.after_ms) {
-            return Ok(());
-        }
-        let problem = format!("{} is not between {MIN_MS} and {MAX_MS}", self.after_ms);
-        Err(("failover.after_ms", problem))
+    pub(super) fn check(self) -> Result<(), Problem> {
+        check_range("failover.after_ms", self.after_ms, MIN_MS..=MAX_MS)
     }
 
     pub(crate) fn after(self) -> Duration {

@@ -1,8 +1,10 @@
 //! `[http]`: address and TLS of the HTTP API. [`super::access`] has its access control.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
@@ -116,6 +118,11 @@ impl Http {
         }
     }
 
+    pub(crate) fn address(&self) -> anyhow::Result<SocketAddr> {
+        let address = self.listen.parse::<SocketAddr>();
+        address.context("invalid address in http.listen")
+    }
+
     pub(crate) fn scheme(&self) -> &'static str {
         match self.tls {
             Tls::Off => "http",
@@ -146,7 +153,7 @@ impl Http {
     }
 
     pub(super) fn check(&self, cluster: Option<&Cluster>) -> Result<(), (&'static str, String)> {
-        if self.listen.parse::<std::net::SocketAddr>().is_err() {
+        if self.address().is_err() {
             return Err((
                 "http.listen",
                 format!(

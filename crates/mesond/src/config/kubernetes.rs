@@ -13,6 +13,7 @@ use super::pool_keys::{
     Packing, check_environment, check_name, default_pool, executor_mem, worker_life_s, yes,
 };
 use super::prices::PoolPrices;
+use super::problem::Problem;
 use super::spark::PoolSpark;
 
 /// A namespace of a Kubernetes cluster.
@@ -137,9 +138,6 @@ fn nobody() -> u32 {
 fn gpu_resource() -> String {
     "nvidia.com/gpu".to_owned()
 }
-
-/// A configuration key, and the problem with its value.
-type Problem = (&'static str, String);
 
 impl KubernetesPool {
     /// Returns whether this process runs in a Pod in the namespace of the pool.

@@ -7,10 +7,11 @@ use std::time::Duration;
 use meson_mesos::client::{HttpClientError, Masters, Tls, http_client};
 use meson_mesos::encoding::Encoding;
 use meson_mesos::secret::{Credential, Secret};
+use serde::de::value::SeqAccessDeserializer;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-type Problem = (&'static str, String);
+use super::problem::{Problem, read_file};
 
 /// The key `masters`: a list of URLs, or one `zk://` URL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -32,12 +33,8 @@ impl<'de> Deserialize<'de> for MasterNames {
                 Ok(MasterNames(vec![name.to_owned()]))
             }
 
-            fn visit_seq<A: SeqAccess<'de>>(self, mut names: A) -> Result<MasterNames, A::Error> {
-                let mut all = Vec::new();
-                while let Some(name) = names.next_element()? {
-                    all.push(name);
-                }
-                Ok(MasterNames(all))
+            fn visit_seq<A: SeqAccess<'de>>(self, names: A) -> Result<MasterNames, A::Error> {
+                Vec::deserialize(SeqAccessDeserializer::new(names)).map(MasterNames)
             }
         }
         deserializer.deserialize_any(Names)
@@ -148,15 +145,15 @@ impl CredentialFile {
         self.secret_file = resolve(&self.secret_file);
     }
 
-    pub(crate) fn read(&self) -> anyhow::Result<Credential> {
-        let secret = read_text(&self.secret_file, "pool.credential.secret_file")?;
+    pub(crate) fn read(&self) -> Result<Credential, Problem> {
+        let key = "pool.credential.secret_file";
+        let secret = read_file(key, &self.secret_file)?;
         // Most editors add a line feed at the end of a file.
         let secret = secret.trim_end_matches(['\r', '\n']);
         if secret.is_empty() {
-            anyhow::bail!(
-                "pool.credential.secret_file: {} is empty; write the secret of the principal into it",
-                self.secret_file.display()
-            );
+            let file = self.secret_file.display();
+            let problem = format!("{file} is empty; write the secret of the principal into it");
+            return Err((key, problem));
         }
         Ok(Credential {
             principal: self.principal.clone(),
@@ -177,9 +174,9 @@ impl MasterTls {
         self.certificate.as_deref()
     }
 
-    pub(crate) fn read(&self) -> anyhow::Result<Tls> {
+    pub(crate) fn read(&self) -> Result<Tls, Problem> {
         let read = |path: &Option<PathBuf>, key| {
-            let text = path.as_deref().map(|path| read_text(path, key));
+            let text = path.as_deref().map(|path| read_file(key, path));
             text.transpose()
         };
         let certificate = read(&self.certificate, "pool.tls.certificate")?;
@@ -196,15 +193,10 @@ impl MasterTls {
                 HttpClientError::Identity(_) => "pool.tls.certificate, pool.tls.key",
                 _ => "pool.tls.ca",
             };
-            anyhow::anyhow!("{key}: {error}")
+            (key, error.to_string())
         })?;
         Ok(tls)
     }
-}
-
-fn read_text(path: &Path, key: &'static str) -> anyhow::Result<String> {
-    std::fs::read_to_string(path)
-        .map_err(|error| anyhow::anyhow!("{key}: cannot read {}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -301,11 +293,11 @@ mod tests {
             ..MasterTls::default()
         };
         for (tls, key) in [
-            (ca, "pool.tls.ca: "),
-            (own, "pool.tls.certificate, pool.tls.key: "),
+            (ca, "pool.tls.ca"),
+            (own, "pool.tls.certificate, pool.tls.key"),
         ] {
-            let error = tls.read().unwrap_err().to_string();
-            assert!(error.starts_with(key), "{error}");
+            let (found, problem) = tls.read().unwrap_err();
+            assert_eq!(found, key, "{problem}");
         }
     }
 
@@ -322,7 +314,7 @@ mod tests {
         assert_eq!(credential.secret.expose(), "hush");
         assert!(!format!("{credential:?}").contains("hush"));
         file.secret_file = folder.path().join("none");
-        let error = file.read().unwrap_err().to_string();
-        assert!(error.contains("pool.credential.secret_file"), "{error}");
+        let (key, problem) = file.read().unwrap_err();
+        assert_eq!(key, "pool.credential.secret_file", "{problem}");
     }
 }

@@ -12,11 +12,9 @@ use super::masters::{self, CredentialFile, MasterNames, MasterTls, PoolEncoding}
 use super::owners::{OwnerEntry, terms};
 use super::pool_keys::{Packing, check_environment, check_name, default_pool, executor_mem, yes};
 use super::prices::PoolPrices;
+use super::problem::Problem;
 use super::spark::PoolSpark;
 use super::users::{check_mounts, check_users, step_user};
-
-/// A configuration key, and the problem with its value.
-type Problem = (&'static str, String);
 
 /// A Mesos cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -21,6 +21,7 @@ mod owners;
 mod pool_keys;
 mod pools;
 mod prices;
+mod problem;
 #[cfg(test)]
 mod reference;
 mod retention;
@@ -51,12 +52,13 @@ pub(crate) use self::failover::Failover;
 pub(crate) use self::http::{Http, Tls};
 #[cfg(feature = "kubernetes")]
 pub(crate) use self::kubernetes::KubernetesPool;
-pub(crate) use self::masters::{CredentialFile, MasterNames, MasterTls, PoolEncoding};
-pub(crate) use self::mesos::{CircuitBreaker, Executor, MemoryMode, Pacing, Pool};
+pub(crate) use self::masters::{CredentialFile, MasterTls};
+pub(crate) use self::mesos::{Executor, MemoryMode, Pool};
 pub(crate) use self::notify::{Address, NotifyTarget};
 pub(crate) use self::owners::{OwnerEntry, terms};
 pub(crate) use self::pool_keys::{Packing, worker_life_s};
 pub(crate) use self::pools::AnyPool;
+pub(crate) use self::problem::Problem;
 pub(crate) use self::retention::Retention;
 pub(crate) use self::runs::Runs;
 use self::sign_on::SignOnProvider;
@@ -283,7 +285,7 @@ impl Config {
         })
     }
 
-    fn check(&self) -> Result<(), (&'static str, String)> {
+    fn check(&self) -> Result<(), Problem> {
         if self.node.id == 0 {
             return Err((
                 "node.id",
@@ -294,7 +296,7 @@ impl Config {
             .map_err(|error| ("node.cluster", error.to_string()))?;
         self.layout().map_err(|problem| ("node.shards", problem))?;
         self.snapshots.check()?;
-        self.retention.check()?;
+        self.retention.read()?;
         self.verification.every()?;
         self.runs.check()?;
         self.failover.check()?;
@@ -363,7 +365,7 @@ impl Config {
 
     /// Checks that the node's region is the same in `[node]` and in its `[[cluster.member]]`, which other
     /// nodes use.
-    fn check_own_region(&self, cluster: &Cluster) -> Result<(), (&'static str, String)> {
+    fn check_own_region(&self, cluster: &Cluster) -> Result<(), Problem> {
         let Some(own) = cluster.own(self.node.id) else {
             return Ok(());
         };

@@ -1,13 +1,17 @@
 //! `[[pool]]`: its `kind` decides which other keys it has.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use meson_protocol::serving::Address;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 
-use super::Pool;
 #[cfg(feature = "kubernetes")]
 use super::kubernetes::KubernetesPool;
 use super::prices::PoolPrices;
 use super::slurm::SlurmPool;
+use super::{Config, Pool};
 
 #[derive(Debug, Clone)]
 pub(crate) enum AnyPool {
@@ -16,6 +20,35 @@ pub(crate) enum AnyPool {
     Slurm(SlurmPool),
     #[cfg(feature = "kubernetes")]
     Kubernetes(KubernetesPool),
+}
+
+impl Config {
+    pub(crate) fn pool_addresses(&self) -> BTreeMap<String, Address> {
+        let all = self.pools.iter();
+        all.map(|it| (it.name().to_owned(), it.address())).collect()
+    }
+
+    /// Returns the spools that this node shares with other members, by pool.
+    pub(crate) fn spools(&self) -> BTreeMap<String, PathBuf> {
+        let is_shared =
+            |it: &&AnyPool| self.cluster.is_some() && self.is_served(it, &self.node.region);
+        let spool = |pool: &AnyPool| match pool {
+            AnyPool::Slurm(it) => Some((it.name.clone(), it.spool.clone())),
+            _ => None,
+        };
+        self.pools
+            .iter()
+            .filter(is_shared)
+            .filter_map(spool)
+            .collect()
+    }
+
+    /// Returns whether a coordinator in this region can run the broker of a pool.
+    pub(crate) fn is_served(&self, pool: &AnyPool, region: &str) -> bool {
+        let members = self.cluster.iter().flat_map(|it| &it.members);
+        pool.address()
+            .is_served(pool.region(), region, members.map(|it| it.region.as_str()))
+    }
 }
 
 impl AnyPool {
@@ -37,13 +70,15 @@ impl AnyPool {
         }
     }
 
-    /// Returns whether it names a kubeconfig that this machine does not have.
-    pub(crate) fn lacks_kubeconfig(&self) -> bool {
-        match self {
-            Self::Mesos(_) | Self::Slurm(_) => false,
+    fn address(&self) -> Address {
+        let file = match self {
+            Self::Mesos(_) => return Address::Stated,
+            Self::Slurm(pool) => &pool.slurm_conf,
             #[cfg(feature = "kubernetes")]
-            Self::Kubernetes(pool) => pool.kubeconfig.as_ref().is_some_and(|it| !it.exists()),
-        }
+            Self::Kubernetes(pool) => &pool.kubeconfig,
+        };
+        file.as_ref()
+            .map_or(Address::OfMachine, |_| Address::InFile)
     }
 
     pub(crate) fn prices(&self) -> Option<PoolPrices> {

@@ -37,12 +37,8 @@ impl Retention {
         }
     }
 
-    /// Returns the key and the problem of an invalid value.
-    pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        self.read().map(drop)
-    }
-
-    fn read(&self) -> Result<Kept, (&'static str, String)> {
+    /// Returns the times, or the key and the problem of an invalid value.
+    pub(super) fn read(&self) -> Result<Kept, (&'static str, String)> {
         let mut kept = Kept::default();
         let mut unused = Some(kept.idle_blobs);
         for (key, text, value) in [
@@ -80,7 +76,7 @@ impl Retention {
     }
 
     pub(crate) fn kept(&self) -> Kept {
-        // `check` has validated the values.
+        // `Config::check` has validated the values.
         self.read().unwrap_or_default()
     }
 }

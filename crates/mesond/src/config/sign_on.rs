@@ -9,10 +9,9 @@ use meson_protocol::api::Role;
 use meson_sign_on::{ClientOptions, ProviderOptions, Rule, check_url};
 use serde::{Deserialize, Serialize};
 
-const MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
+use super::problem::{Problem, read_file};
 
-/// The key of an invalid value, and its problem.
-type Invalid = (&'static str, String);
+const MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// A provider of OpenID Connect, at which people or CI jobs [sign on](../operations/sign-on.md). Needs `client_id`
 /// or `audience`. [Nodes compare it](../operations/nodes.md#change-a-setting).
@@ -77,12 +76,12 @@ impl SignOnProvider {
     }
 
     /// Checks the values of the provider `name`, and reads its files.
-    pub(super) fn options(&self, name: &str) -> Result<ProviderOptions, Invalid> {
+    pub(super) fn options(&self, name: &str) -> Result<ProviderOptions, Problem> {
         let options = self.read(name);
         options.map_err(|(key, problem)| (key, format!("provider {name:?}: {problem}")))
     }
 
-    fn read(&self, name: &str) -> Result<ProviderOptions, Invalid> {
+    fn read(&self, name: &str) -> Result<ProviderOptions, Problem> {
         let wrong = |key, problem: &str| Err((key, problem.to_owned()));
         if !meson_core::ids::is_name(name) {
             return wrong("sign_on", "invalid name; use letters, digits, `_` and `-`");
@@ -174,12 +173,8 @@ impl SignOnRule {
     }
 }
 
-fn read(key: &'static str, file: Option<&Path>) -> Result<Option<String>, Invalid> {
-    let text = file.map(|file| {
-        std::fs::read_to_string(file)
-            .map_err(|error| (key, format!("cannot read {}: {error}", file.display())))
-    });
-    text.transpose()
+fn read(key: &'static str, file: Option<&Path>) -> Result<Option<String>, Problem> {
+    file.map(|file| read_file(key, file)).transpose()
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use super::pool_keys::{
     Packing, check_environment, check_name, default_pool, executor_mem, worker_life_s, yes,
 };
 use super::prices::PoolPrices;
+use super::problem::{Problem, check_range};
 use super::spark::PoolSpark;
 use super::users::{check_mounts, container_variables, step_user};
 
@@ -123,9 +124,6 @@ fn poll_ms() -> u64 {
 /// A shorter interval would overload the controller; a longer one would delay steps.
 const POLL_MS: std::ops::RangeInclusive<u64> = 100..=60_000;
 
-/// A configuration key, and the problem with its value.
-type Problem = (&'static str, String);
-
 /// Looks up a user. Returns `None` if it is the user of this process.
 fn account(key: &'static str, name: &str) -> Result<Option<Owner>, Problem> {
     let user = match User::from_name(name) {
@@ -173,17 +171,7 @@ impl SlurmPool {
                 ),
             ));
         }
-        if !POLL_MS.contains(&self.poll_ms) {
-            return Err((
-                "pool.poll_ms",
-                format!(
-                    "{} is not between {} and {}",
-                    self.poll_ms,
-                    POLL_MS.start(),
-                    POLL_MS.end()
-                ),
-            ));
-        }
+        check_range("pool.poll_ms", self.poll_ms, POLL_MS)?;
         if self.time_limit_minutes == Some(0) {
             return Err((
                 "pool.time_limit_minutes",
@@ -220,16 +208,15 @@ impl SlurmPool {
         })
     }
 
-    /// Returns the problem if `slurm_conf` cannot be read. Without this check, Slurm's commands would wait
-    /// for a minute.
-    pub(crate) fn configuration_problem(&self) -> Option<String> {
-        let config = self.slurm_conf.as_deref()?;
-        let found = std::fs::File::open(config);
-        let error = found.err()?;
-        Some(format!(
-            "pool.slurm_conf: cannot read {}: {error}",
-            config.display()
-        ))
+    /// Fails if `slurm_conf` cannot be read. Without this check, Slurm's commands would wait for a minute.
+    pub(crate) fn check_slurm_conf(&self) -> Result<(), Problem> {
+        if let Some(config) = &self.slurm_conf
+            && let Err(error) = std::fs::File::open(config)
+        {
+            let problem = format!("cannot read {}: {error}", config.display());
+            return Err(("pool.slurm_conf", problem));
+        }
+        Ok(())
     }
 
     pub(crate) fn poll(&self) -> Duration {

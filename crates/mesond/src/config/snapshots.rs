@@ -3,6 +3,8 @@
 use meson_consensus::SnapshotPolicy;
 use serde::Deserialize;
 
+use super::problem::{Problem, check_range};
+
 /// When the Raft log of a shard is shortened. A coordinator that was down for longer than the log reaches back
 /// receives a snapshot of the shard's state.
 #[derive(Debug, Clone, Copy, Deserialize)]
@@ -30,16 +32,9 @@ impl Default for Snapshots {
 
 impl Snapshots {
     /// Returns the key and the problem of an invalid value.
-    pub(super) fn check(self) -> Result<(), (&'static str, String)> {
-        for (key, value) in [
-            ("snapshots.every_entries", self.every_entries),
-            ("snapshots.every_mb", self.every_mb),
-        ] {
-            if !(1..=1 << 32).contains(&value) {
-                return Err((key, format!("{value} is not between 1 and {}", 1_u64 << 32)));
-            }
-        }
-        Ok(())
+    pub(super) fn check(self) -> Result<(), Problem> {
+        check_range("snapshots.every_entries", self.every_entries, 1..=1 << 32)?;
+        check_range("snapshots.every_mb", self.every_mb, 1..=1 << 32)
     }
 
     pub(crate) fn policy(self) -> SnapshotPolicy {

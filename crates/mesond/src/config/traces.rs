@@ -7,6 +7,8 @@ use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 
+use super::problem::{Problem, read_file};
+
 /// The standard variables of OpenTelemetry.
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";
@@ -37,7 +39,7 @@ impl Traces {
     }
 
     /// Returns the collector. `None`: no traces are sent. The error is the key and the problem of an invalid value.
-    pub(crate) fn collector(&self) -> Result<Option<Collector>, (&'static str, String)> {
+    pub(crate) fn collector(&self) -> Result<Option<Collector>, Problem> {
         self.collector_with(|variable| std::env::var(variable).ok())
     }
 
@@ -45,7 +47,7 @@ impl Traces {
     fn collector_with(
         &self,
         variable: impl Fn(&str) -> Option<String>,
-    ) -> Result<Option<Collector>, (&'static str, String)> {
+    ) -> Result<Option<Collector>, Problem> {
         // An empty variable counts as missing.
         let variable = |name| variable(name).filter(|value| !value.trim().is_empty());
         let (key, endpoint) = match &self.endpoint {
@@ -64,12 +66,8 @@ impl Traces {
         })?;
         let (key, headers) = match &self.headers_file {
             Some(file) => {
-                let text = std::fs::read_to_string(file);
-                let text = text.map_err(|error| {
-                    let problem = format!("cannot read {}: {error}", file.display());
-                    ("traces.headers_file", problem)
-                })?;
-                ("traces.headers_file", text)
+                let key = "traces.headers_file";
+                (key, read_file(key, file)?)
             }
             None => (HEADERS, variable(HEADERS).unwrap_or_default()),
         };

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::problem::Problem;
 use crate::system;
-
-/// A configuration key, and the problem with its value.
-type Problem = (&'static str, String);
 
 /// Returns the user that steps run as: the configured one, or the coordinator's own. `root` must be configured
 /// explicitly, because a step that runs as root controls its agent.

@@ -20,21 +20,18 @@ pub(super) async fn create(
     is_first: bool,
     has_new_store: bool,
 ) -> anyhow::Result<()> {
-    let listening = join_all(layout.others.iter().map(|it| is_listening(it))).await;
-    let peer = layout
-        .others
-        .iter()
-        .zip(listening)
-        .find(|(_, listens)| *listens && is_first);
-    for folder in layout.stores.iter().chain(&layout.spools) {
-        let is_store = layout.stores.contains(folder);
+    let stores = Vec::from_iter(layout.stores.iter().map(|it| &it.0));
+    for (folder, others) in layout.stores.iter().chain(&layout.spools) {
+        let is_store = stores.contains(&folder);
         // Another user's folder counts as filled. `mesond check` names its permissions.
         let is_filled = host.as_user(|| match fs::read_dir(folder) {
             Ok(mut entries) => !is_store || entries.next().is_some(),
             Err(_) => folder.exists(),
         })?;
         let shown = folder.display();
-        if let Some((peer, _)) = peer.filter(|_| !is_filled) {
+        let asked = others.iter().filter(|_| is_first && !is_filled);
+        let listening = join_all(asked.map(|it| is_listening(it))).await;
+        if let Some((peer, _)) = others.iter().zip(listening).find(|it| it.1) {
             return Err(refusal(format!(
                 "the node at {peer} runs, but this machine does not see its folder {shown}; mount the folder that the coordinators share"
             )));
@@ -52,13 +49,13 @@ pub(super) async fn create(
     }
     for folder in [&layout.data]
         .into_iter()
-        .chain(&layout.stores)
-        .chain(&layout.spools)
+        .chain(stores.iter().copied())
+        .chain(layout.spools.iter().map(|it| &it.0))
     {
         create_private(host, folder)?;
     }
     // The next machine looks for this file.
-    for folder in layout.stores.iter().filter(|_| is_first) {
+    for folder in stores.iter().filter(|_| is_first) {
         let is_empty =
             host.as_user(|| fs::read_dir(folder).is_ok_and(|mut it| it.next().is_none()))?;
         let file = folder.join(ID_OBJECT);

@@ -150,6 +150,13 @@ impl Host {
         Ok(copy.to_owned())
     }
 
+    pub(super) fn note_new_program(&mut self, program: &Path) {
+        self.has_new_program = self.begins(&format!(
+            "restart the node with the new {}",
+            program.display()
+        ));
+    }
+
     /// Writes a file, unless it has this text. The former one stays as `.previous`.
     pub(super) fn write(
         &mut self,

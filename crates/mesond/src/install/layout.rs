@@ -12,18 +12,17 @@ use crate::config::{AnyPool, Config, ConfigError};
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Layout {
     pub(super) data: PathBuf,
-    /// The folders of stores, and the spools of the pools that this node can lead.
-    pub(super) stores: Vec<PathBuf>,
-    pub(super) spools: Vec<PathBuf>,
-    /// The node should not start without these. The store of another region is not among them.
-    pub(super) mounts: Vec<PathBuf>,
+    /// The folders of stores, and the spools of the pools that this node can serve.
+    pub(super) stores: Vec<Shared>,
+    pub(super) spools: Vec<Shared>,
     /// The usual users of the Slurm pools. Each node looks them up, also those of other regions.
     pub(super) step_users: BTreeSet<String>,
-    /// All users of the Slurm pools that this node can lead.
+    /// All users of the Slurm pools that this node can serve.
     pub(super) job_users: BTreeSet<String>,
-    /// The URLs of the other members.
-    pub(super) others: Vec<String>,
 }
+
+/// A folder, with the URLs of the other members that use it.
+pub(super) type Shared = (PathBuf, Vec<String>);
 
 impl Layout {
     pub(super) fn of(configuration: &str, node: u64) -> Result<Self, ConfigError> {
@@ -33,22 +32,28 @@ impl Layout {
             .iter()
             .find(|it| it.id == node)
             .map_or("", |it| &it.region);
-        let folder = |store: &StoreConfig| store.url.strip_prefix("file://").map(PathBuf::from);
-        let near = folder(
-            config
-                .store
-                .regional
-                .get(region)
-                .unwrap_or(&config.store.default),
-        );
+        let others = |uses: &dyn Fn(&str) -> bool| {
+            let all = members
+                .iter()
+                .filter(|it| it.id != node && uses(&it.region));
+            Vec::from_iter(all.map(|it| it.http.clone()))
+        };
+        let folder = |store: &StoreConfig| {
+            Some((store.url.strip_prefix("file://")?.into(), others(&|_| true)))
+        };
         let slurm = config.pools.iter().filter_map(|pool| match pool {
-            AnyPool::Slurm(it) => Some(it),
+            AnyPool::Slurm(it) => Some((pool, it)),
             _ => None,
         });
-        let led = slurm
+        let served = slurm
             .clone()
-            .filter(|it| it.region.is_empty() || it.region == region);
-        let spools = Vec::from_iter(led.clone().map(|it| installed(&it.spool)));
+            .filter(|(pool, _)| config.is_served(pool, region));
+        let spools = Vec::from_iter(served.clone().map(|(pool, it)| {
+            (
+                installed(&it.spool),
+                others(&|region| config.is_served(pool, region)),
+            )
+        }));
         let data = installed(
             config
                 .node
@@ -57,22 +62,12 @@ impl Layout {
                 .replace("{node}", &node.to_string()),
         );
         Ok(Self {
-            step_users: slurm.filter_map(|it| it.user.clone()).collect(),
-            job_users: led
-                .flat_map(|it| it.user.iter().chain(it.users.values()))
+            step_users: slurm.filter_map(|(_, it)| it.user.clone()).collect(),
+            job_users: served
+                .flat_map(|(_, it)| it.user.iter().chain(it.users.values()))
                 .cloned()
                 .collect(),
             stores: config.store.all().filter_map(folder).collect(),
-            mounts: [data.clone()]
-                .into_iter()
-                .chain(near)
-                .chain(spools.clone())
-                .collect(),
-            others: members
-                .iter()
-                .filter(|it| it.id != node)
-                .map(|it| it.http.clone())
-                .collect(),
             spools,
             data,
         })
@@ -80,15 +75,12 @@ impl Layout {
 }
 
 #[test]
-fn node_does_not_wait_for_the_store_of_another_region() {
+fn layout_has_the_paths_of_its_node() {
     let layout = Layout::of(
         include_str!("../../../../cluster-config/three-regions.toml"),
         3,
     )
     .unwrap();
-    assert_eq!(
-        layout.mounts,
-        ["/etc/meson/data/3", "/var/lib/meson/store-us"].map(PathBuf::from)
-    );
-    assert_eq!((layout.stores.len(), layout.others.len()), (4, 6));
+    assert_eq!(layout.data, PathBuf::from("/etc/meson/data/3"));
+    assert_eq!((layout.stores.len(), layout.stores[0].1.len()), (4, 6));
 }

@@ -117,6 +117,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     )
     .await?;
     let program = host.program(&submitters.users)?;
+    if !options.no_start && service::runs_another_program(&program) {
+        host.note_new_program(&program);
+    }
 
     let running = submitters.start_for_check(&program, options.dry_run)?;
     let tried = try_files(&mut host, &file, &program, &options).await;
@@ -176,8 +179,11 @@ async fn try_files(
     check
         .args(["check", "--node", &file.node.to_string(), "--config"])
         .arg(&next);
+    let present = std::fs::read_to_string(installed(CONFIGURATION)).ok();
+    let keeps_places = present.as_ref().is_none_or(|it| has_no_new_place(it, text));
     let checked = check
         .args((!options.new_store).then_some("--same-stores"))
+        .args(keeps_places.then_some("--same-places"))
         .status();
     std::fs::remove_file(&next)?;
     if !checked.context("cannot run `mesond check`")?.success() {
@@ -185,12 +191,42 @@ async fn try_files(
             "its check has failed, so no setting was changed; mend the problems above, and repeat this command",
         ));
     }
-    let is_new = std::fs::read_to_string(installed(CONFIGURATION))
-        .ok()
-        .as_ref()
-        != Some(text);
+    let is_new = present.as_ref() != Some(text);
     if !options.no_start && (is_new || host.has_changed_files()) {
         service::check_restart(file.node).await?;
     }
     Ok(())
+}
+
+/// Returns whether each pool and each store of the `next` configuration is the same in the `present` one.
+fn has_no_new_place(present: &str, next: &str) -> bool {
+    let places = |text: &str| {
+        let mut all = text.parse::<toml::Table>().unwrap_or_default();
+        let pools = all
+            .remove("pool")
+            .and_then(|it| it.try_into::<Vec<toml::Value>>().ok());
+        let stores = all
+            .remove("store")
+            .and_then(|it| it.try_into::<toml::Table>().ok());
+        let pools = pools.into_iter().flatten().map(|it| (String::new(), it));
+        Vec::from_iter(pools.chain(stores.into_iter().flatten()))
+    };
+    let present = places(present);
+    places(next).iter().all(|it| present.contains(it))
+}
+
+#[test]
+fn only_a_changed_pool_or_store_is_a_new_place() {
+    let present =
+        "[store]\nurl = 'a'\n[store.eu]\nurl = 'b'\n[[pool]]\nname = 'x'\n[[pool]]\nname = 'y'\n";
+    for (next, expected) in [
+        (
+            "[store]\nurl = 'a'\n[[pool]]\nname = 'y'\n[runs]\nattempts = 1",
+            true,
+        ),
+        ("[store]\nurl = 'a'\noptions = { endpoint = 'c' }", false),
+        ("[[pool]]\nname = 'y'\nmasters = 'z'", false),
+    ] {
+        assert_eq!(has_no_new_place(present, next), expected, "{next}");
+    }
 }

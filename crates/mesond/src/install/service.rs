@@ -1,5 +1,6 @@
 //! Writes the systemd unit, starts it, and waits for the node.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -31,11 +32,13 @@ pub(super) fn adapted(shipped: &str, program: &Path) -> String {
 
 /// Returns the unit of the coordinator with the paths of this machine. It also starts the `wanted` units.
 pub(super) fn unit(program: &Path, user: &str, layout: &Layout, wanted: &[String]) -> String {
-    let mounts = Vec::from_iter(layout.mounts.iter().map(|it| quoted(it)));
     let wanted = String::from_iter(wanted.iter().map(|it| format!("{it} ")));
     adapted(SHIPPED, program)
         .replace("Wants=", &format!("Wants={wanted}"))
-        .replace("=/var/lib/meson/data", &format!("={}", mounts.join(" ")))
+        .replace(
+            "=/var/lib/meson/data",
+            &format!("={}", quoted(&layout.data)),
+        )
         .replace("User=meson", &format!("User={user}"))
 }
 
@@ -55,6 +58,19 @@ fn quoted(path: &Path) -> String {
 
 fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
     run(Command::new("systemctl").args(arguments))
+}
+
+/// Returns whether the node runs, but not with the file that `program` is now. An upgrade replaces that file.
+pub(super) fn runs_another_program(program: &Path) -> bool {
+    let file = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let shown = Command::new("systemctl")
+        .args(["show", "--property=MainPID", "--value", "mesond"])
+        .output();
+    let running = shown.ok().and_then(|it| {
+        let pid = String::from_utf8_lossy(&it.stdout);
+        file(format!("/proc/{}/exe", pid.trim()).as_ref())
+    });
+    running.is_some() && running != file(program)
 }
 
 fn nodes(node: u64) -> anyhow::Result<Nodes> {
@@ -82,7 +98,7 @@ pub(super) async fn check_restart(node: u64) -> anyhow::Result<()> {
         .filter(|it| !it.missing.is_empty())
     {
         Some(danger) => Err(refusal(format!(
-            "the new settings need a restart, but {}; repeat this command later, or stop the node first",
+            "the node needs a restart, but {}; repeat this command later, or stop the node first",
             danger.message
         ))),
         None => Ok(()),
@@ -181,7 +197,7 @@ async fn explain(
 #[test]
 fn unit_has_the_paths_of_the_machine() {
     let layout = Layout {
-        mounts: ["/data", "/my share/100%"].map(Into::into).into(),
+        data: "/my disk/100%".into(),
         ..Layout::default()
     };
     let unit = unit(
@@ -191,7 +207,7 @@ fn unit_has_the_paths_of_the_machine() {
         &["other.service".into()],
     );
     for line in [
-        "RequiresMountsFor=/data \"/my share/100%%\"\n",
+        "RequiresMountsFor=\"/my disk/100%%\"\n",
         "ExecStart=/opt/bin/mesond start",
         "User=ml\n",
         "Wants=other.service network-online.target",

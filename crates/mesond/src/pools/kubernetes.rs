@@ -9,18 +9,15 @@ use meson_artifacts::{Digest, ParseDigestError, Stores};
 use meson_kubernetes::{Results, SparkSettings};
 use meson_protocol::task::MAX_TASK_BYTES;
 
-use super::settings;
-use crate::config::{ConfigError, KubernetesPool};
+use super::{settings, unusable};
+use crate::config::{ConfigError, KubernetesPool, Problem};
 use crate::system;
 
 pub(super) fn pool(
     pool: &KubernetesPool,
     stores: &Stores,
 ) -> Result<meson_kubernetes::KubernetesPool, ConfigError> {
-    let wrong = |(key, problem): (&str, String)| ConfigError::Pool {
-        pool: pool.name.clone(),
-        reason: format!("{key}: {problem}"),
-    };
+    let wrong = |problem: Problem| unusable(&pool.name, problem);
     let nodes = pool.node_classes().map_err(wrong)?;
     let (template, node_templates) = pool.templates().map_err(wrong)?;
     let life = pool.worker_life_s.into();

@@ -17,7 +17,7 @@ use meson_slurm::Slurm;
 
 use crate::config::{
     AnyPool, Config, ConfigError, CredentialFile, MasterTls, MemoryMode, OwnerEntry, Packing, Pool,
-    SlurmPool, container_variables, terms,
+    Problem, SlurmPool, container_variables, terms,
 };
 use crate::system;
 
@@ -26,37 +26,35 @@ use crate::system;
 pub(crate) async fn brokers(config: &Config, stores: &Stores) -> Result<Brokers, ConfigError> {
     let mut pools: Vec<Arc<dyn meson_broker::Pool>> = Vec::new();
     for pool in &config.pools {
+        let is_served = config.is_served(pool, &config.node.region);
         match pool {
-            AnyPool::Mesos(pool) => {
-                pools.push(Arc::new(mesos_pool(pool, config)?));
-            }
+            AnyPool::Mesos(pool) => pools.push(Arc::new(mesos_pool(pool, config)?)),
             AnyPool::Slurm(pool) => {
-                // Coordinators in the region of the pool run its broker.
-                if pool.region.is_empty() || pool.region == config.node.region {
-                    let wrong = |reason| ConfigError::Pool {
+                if is_served {
+                    pool.check_slurm_conf()
+                        .map_err(|it| unusable(&pool.name, it))?;
+                    let checked = Slurm::new(pool.commands()).check().await;
+                    checked.map_err(|error| ConfigError::Pool {
                         pool: pool.name.clone(),
-                        reason,
-                    };
-                    if let Some(problem) = pool.configuration_problem() {
-                        return Err(wrong(problem));
-                    }
-                    let commands = Slurm::new(pool.commands());
-                    let checked = commands.check().await;
-                    checked.map_err(|error| {
-                        wrong(format!(
+                        reason: format!(
                             "{error}; a coordinator needs Slurm's commands and its slurm.conf"
-                        ))
+                        ),
                     })?;
                 }
                 pools.push(Arc::new(slurm_pool(pool, config)?));
             }
             #[cfg(feature = "kubernetes")]
-            AnyPool::Kubernetes(pool) => {
-                pools.push(Arc::new(kubernetes::pool(pool, stores)?));
-            }
+            AnyPool::Kubernetes(pool) => pools.push(Arc::new(kubernetes::pool(pool, stores)?)),
         }
     }
     Ok(Brokers(pools))
+}
+
+fn unusable(pool: &str, (key, problem): Problem) -> ConfigError {
+    ConfigError::Pool {
+        pool: pool.to_owned(),
+        reason: format!("{key}: {problem}"),
+    }
 }
 
 /// Returns the URL of this coordinator, which the Mesos web interface links to.
@@ -68,10 +66,7 @@ fn own_url(config: &Config) -> Option<String> {
 
 fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
     let webui_url = own_url(config);
-    let wrong = |error: anyhow::Error| ConfigError::Pool {
-        pool: pool.name.clone(),
-        reason: error.to_string(),
-    };
+    let wrong = |problem: Problem| unusable(&pool.name, problem);
     let executor = &pool.executor;
     let memory = executor.memory.map(MemoryMode::name);
     let variables = memory
@@ -87,8 +82,7 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
         .chain(config.shells.clone().map(|it| (shell::VARIABLE, it)));
     let own = pool.environment.clone().into_iter();
     let variables = own.chain(variables.map(|(name, value)| (name.to_owned(), value)));
-    let user = pool.step_user();
-    let user = user.map_err(|(key, problem)| wrong(anyhow::anyhow!("{key}: {problem}")))?;
+    let user = pool.step_user().map_err(wrong)?;
     if user == "root" {
         tracing::warn!(
             pool = pool.name,
@@ -153,10 +147,7 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
 }
 
 fn slurm_pool(pool: &SlurmPool, config: &Config) -> Result<slurm::SlurmPool, ConfigError> {
-    let wrong = |(key, problem): (&str, String)| ConfigError::Pool {
-        pool: pool.name.clone(),
-        reason: format!("{key}: {problem}"),
-    };
+    let wrong = |problem: Problem| unusable(&pool.name, problem);
     // The last attempt of a worker has the rest of the job's time.
     let tenth = pool
         .time_limit_minutes
