@@ -84,3 +84,12 @@ impl Failure {
         ExitCode::from(code)
     }
 }
+
+/// Reads TOML. The error has the number of the line, but not its text, which may contain a secret.
+pub(crate) fn from_toml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
+    toml::from_str(text).map_err(|error| {
+        let before = error.span().and_then(|it| text.get(..it.start));
+        let line = before.unwrap_or_default().matches('\n').count() + 1;
+        format!("line {line}: {}", error.message())
+    })
+}

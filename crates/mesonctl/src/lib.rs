@@ -41,7 +41,9 @@ use crate::commands::data::{aliases, artifacts, checkpoint, fetch, store};
 use crate::commands::runs::{
     self, compare, explain, gates, logs, run_names, stacks, status, training, watch,
 };
-use crate::commands::workflows::{compile, pause, profile, registry, script, step, workflow};
+use crate::commands::workflows::{
+    compile, days, pause, profile, registry, script, start, step, workflow,
+};
 use crate::failure::Failure;
 use crate::output::show;
 
@@ -90,8 +92,10 @@ enum Command {
     /// Show and pause the schedules of workflows.
     #[command(subcommand)]
     Schedule(registry::ScheduleCommand),
-    /// Start runs for times of a workflow's schedule in the past. Times that have a run get no second one.
-    Backfill(registry::BackfillArgs),
+    /// Show each past time of a workflow's schedule as succeeded, failed, missing, skipped or running.
+    Days(days::DaysArgs),
+    /// Start the missing times of a workflow's schedule, or repeat the failed, the stale or all.
+    Backfill(days::BackfillArgs),
     /// Show and set concurrency limits: how many slots steps can take with `limits = {"NAME": 1}`.
     #[command(subcommand)]
     Limit(limits::LimitCommand),
@@ -166,7 +170,7 @@ enum Command {
     ///
     /// Starts its own cluster on this machine, unless `--faults` is given. Exit codes: 0 all promises were kept, 1 a promise
     /// was broken, 2 the test could not be done, 3 `--scenario all` has skipped a scenario or the verdict is
-    /// unclear (see `--strict`), 4 your layout or workflow has a mistake.
+    /// unclear, 4 your layout or workflow has a mistake.
     Chaos(Box<chaos::ChaosArgs>),
     /// Show and manage coordinators and shards.
     #[command(subcommand)]
@@ -209,7 +213,7 @@ pub fn main(sdk: &'static [(&str, &[u8])]) -> ExitCode {
     let read = |it: ArgMatches| Cli::from_arg_matches(&it).unwrap_or_else(|error| error.exit());
     let cli = read(matches.unwrap_or_else(|error| std::process::exit(error.exit_code())));
     let otherwise = parsed.otherwise.map(|it| read(it).command);
-    exit_if_output_is_closed();
+    meson_procfs::exit_if_output_is_closed();
     meson_certs::install_crypto();
     // The harness has a runtime with more threads.
     if let Command::Chaos(args) = &cli.command {
@@ -226,20 +230,6 @@ pub fn main(sdk: &'static [(&str, &[u8])]) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
-}
-
-/// Ends the program silently if the reader of its output has ended, as `head` does. `println!` panics then.
-fn exit_if_output_is_closed() {
-    /// The exit code of a process that SIGPIPE has ended.
-    const CLOSED: i32 = 141;
-    let usual = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        let message = panic.payload_as_str().unwrap_or_default();
-        if message.starts_with("failed printing to stdout: Broken pipe") {
-            std::process::exit(CLOSED);
-        }
-        usual(panic);
-    }));
 }
 
 /// Runs the command. `otherwise` replaces a `run` whose workflow does not exist.
@@ -267,36 +257,36 @@ async fn run(mut cli: Cli, otherwise: Option<Command>) -> Result<(), Failure> {
         Command::Check(args) => {
             // The cluster only adds the memory usage of earlier runs. `check` works without it.
             let client = Client::new(&target()?, profile::TIMEOUT)?;
-            workflow::check(&client, &args.file, &args.params.params, json).await
+            workflow::check(&client, args, json).await
         }
         Command::Run(args) => {
             let options = workflow::SubmitOptions {
-                wait: args.wait,
-                force: args.force,
-                pause_before: args.pause_before,
-                from: args.from,
                 json,
-                tags: args.tags.into_iter().collect(),
-                key: args.key,
+                ..args.options
             };
             local::start_if_needed(&target()?, timeout).await?;
             let (workflow, script, params) = (args.workflow, args.script, args.params.params);
-            let Some(workflow) = workflow.or(script::as_workflow(&client()?, &script).await?)
-            else {
-                return Box::pin(script::run(&client()?, &script, &params, options)).await;
-            };
-            workflow::start(&client()?, &workflow, &params, options).await
+            match workflow.or(script::as_workflow(&client()?, &script).await?) {
+                Some(file) if workflow::is_file(&file) => {
+                    workflow::submit(&client()?, file.as_ref(), &params, options).await
+                }
+                None if !script.command.is_empty() => {
+                    Box::pin(script::run(&client()?, &script, &params, options)).await
+                }
+                name => Box::pin(start::run(&client()?, name.as_deref(), &params, options)).await,
+            }
         }
         Command::Fetch(args) => fetch::run(&client()?, args).await,
         Command::Step(args) => {
             local::start_if_needed(&target()?, timeout).await?;
             step::run(&client()?, args, json).await
         }
-        Command::Deploy(args) => registry::deploy(&client()?, &args.file, args.note, json).await,
+        Command::Deploy(args) => registry::deploy(&client()?, args, json).await,
         Command::Workflows => registry::list(&client()?, json).await,
         Command::Workflow(command) => registry::run(command, &client()?, json).await,
         Command::Schedule(command) => registry::schedule(command, &client()?, json).await,
-        Command::Backfill(backfill) => registry::backfill(&client()?, backfill, json).await,
+        Command::Days(args) => days::list(&client()?, args, json).await,
+        Command::Backfill(backfill) => days::backfill(&client()?, backfill, json).await,
         Command::Limit(command) => limits::run(command, &client()?, json).await,
         Command::Runs(args) => runs::print(&client()?, args, json).await,
         Command::Status(args) => {
@@ -314,7 +304,7 @@ async fn run(mut cli: Cli, otherwise: Option<Command>) -> Result<(), Failure> {
         }
         Command::Logs(args) => logs::run(&client()?, args, json).await,
         Command::Explain(args) => explain::print(&client()?, args, json).await,
-        Command::Metrics(args) => training::metrics(&client()?, &args.run, args.step, json).await,
+        Command::Metrics(args) => training::metrics(&client()?, args, json).await,
         Command::Compare(args) => compare::print(&client()?, args, json).await,
         Command::Stacks(args) => stacks::print(&client()?, args, json).await,
         Command::Checkpoint(args) => checkpoint::fetch(&client()?, args, json).await,
@@ -326,29 +316,21 @@ async fn run(mut cli: Cli, otherwise: Option<Command>) -> Result<(), Failure> {
             show::print(json, &profile, profile::table)
         }
         Command::Cancel(args) => runs::cancel(&client()?, args, json).await,
-        Command::Pause(args) => pause::pause(&client()?, args.target, args.note, json).await,
+        Command::Pause(args) => pause::pause(&client()?, args, json).await,
         Command::Resume(target) => pause::resume(&client()?, target, json).await,
-        Command::Skip(args) => {
-            pause::skip(&client()?, &args.run, &args.step, args.iteration, json).await
-        }
+        Command::Skip(args) => pause::skip(&client()?, args, json).await,
         Command::Retry(args) => runs::retry(&client()?, args, json).await,
         Command::Delete(args) => runs::delete(&client()?, args, json).await,
         Command::History(args) => {
             let events = runs::history(&client()?, &args.run, 0).await?;
             show::print(json, &events, |events| show::history(events, args.verbose))
         }
-        Command::Signal(args) => {
-            gates::signal(&client()?, &args.name, &args.values, args.owner, json).await
-        }
+        Command::Signal(args) => gates::signal(&client()?, args, json).await,
         Command::Approvals => gates::list(&client()?, json).await,
         Command::Approve(args) => {
-            let request = args.step.request(Verdict::Approve, args.choice);
-            gates::decide(&client()?, args.step, request, json).await
+            gates::decide(&client()?, args.step, Verdict::Approve, args.choice, json).await
         }
-        Command::Reject(step) => {
-            let request = step.request(Verdict::Reject, None);
-            gates::decide(&client()?, step, request, json).await
-        }
+        Command::Reject(step) => gates::decide(&client()?, step, Verdict::Reject, None, json).await,
         Command::Artifacts { command } => artifacts::run(command, &client()?, json).await,
         Command::Store { command } => store::run(command, &client()?, json).await,
         Command::Pool { command } => {

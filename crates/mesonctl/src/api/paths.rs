@@ -1,10 +1,10 @@
 //! Parts of URL paths, and folders of the user. Names are checked here, so that a typing mistake does not address another
 //! route.
 
-use meson_core::owner::Owner;
 use std::path::PathBuf;
 
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use meson_core::owner::Owner;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::failure::Failure;
 
@@ -53,4 +53,14 @@ pub(crate) fn user_folder(
 /// Returns the query that selects the object of one owner.
 pub(crate) fn owner_query(owner: Option<Owner>) -> Vec<(&'static str, String)> {
     Vec::from_iter(owner.map(|owner| ("owner", owner.to_string())))
+}
+
+/// Percent-encodes a part of a path or a query, such as the id of an artifact.
+pub(crate) fn escape(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.')
+        .remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }

@@ -43,7 +43,9 @@ impl Kind {
         let path = path.split('?').next().unwrap_or_default();
         let parts: Vec<&str> = path.split('/').skip(2).collect();
         match (method.as_str(), parts.as_slice()) {
-            ("GET", _) | ("POST", ["runs", _, "stacks" | "verdicts"]) => Self::Read,
+            ("GET", _) | ("POST", ["runs", _, "stacks" | "verdicts"] | [.., "days", "check"]) => {
+                Self::Read
+            }
             (_, ["files" | "bundles", ..]) => Self::Upload,
             ("POST", ["signals", _] | [.., "runs"]) => Self::Keyed,
             ("POST", [.., "retry" | "reset"]) => Self::Action,

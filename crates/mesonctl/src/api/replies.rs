@@ -24,10 +24,11 @@ pub(crate) enum Reply {
 
 impl Reply {
     /// Returns the more helpful one of two successive replies. An error with a reason is more helpful than a
-    /// later timeout.
+    /// later timeout. The times of two silences add up.
     pub(crate) fn or_later(self, later: Self) -> Self {
         match (&self, &later) {
             (Self::Unavailable(..), Self::NoResponse(_) | Self::Silent(_)) => self,
+            (Self::Silent(first), Self::Silent(second)) => Self::Silent(*first + *second),
             _ => later,
         }
     }
@@ -165,6 +166,13 @@ mod tests {
             text.starts_with("http://a: not a Meson coordinator (response: 404 Not Found);"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn silence_counts_all_rounds() {
+        let silent = |ms| Reply::Silent(Duration::from_millis(ms));
+        let text = message(&[("http://a", silent(2_900).or_later(silent(100)))]);
+        assert!(text.contains("no response in 3.0 s"), "{text}");
     }
 
     #[test]

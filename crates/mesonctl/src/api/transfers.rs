@@ -22,13 +22,17 @@ use tokio::time::timeout;
 
 use crate::api::client::Client;
 use crate::api::connection::reason;
+use crate::api::paths::owner_query;
 use crate::failure::Failure;
 
 /// A slower request is cancelled.
 const SLOWEST_BYTES_PER_SECOND: u64 = 25_000;
 
+/// The query that selects the store and the area.
+pub(crate) type Place = [(&'static str, String)];
+
 /// Returns a bar on standard error, if that is a terminal and the transfer is large.
-fn progress(verb: &'static str, bytes: u64) -> ProgressBar {
+pub(crate) fn progress(verb: &'static str, bytes: u64) -> ProgressBar {
     if bytes <= PIECE_BYTES {
         return ProgressBar::hidden();
     }
@@ -47,19 +51,10 @@ pub(crate) async fn upload(
     path: &Path,
     owner: Option<&Owner>,
 ) -> Result<BlobRef, Failure> {
-    send(
-        client,
-        path,
-        Vec::from_iter(owner.map(|it| ("owner", it.to_string()))),
-    )
-    .await
+    send(client, path, &owner_query(owner.cloned())).await
 }
 
-async fn send(
-    client: &Client,
-    path: &Path,
-    place: Vec<(&'static str, String)>,
-) -> Result<BlobRef, Failure> {
+async fn send(client: &Client, path: &Path, place: &Place) -> Result<BlobRef, Failure> {
     let sink = Files {
         client: &client.for_uploads()?,
         place,
@@ -81,11 +76,11 @@ pub(crate) async fn upload_chunks(
     client: &Client,
     mut chunks: mpsc::Receiver<(Digest, Bytes)>,
     bytes: u64,
-    place: &[(&'static str, String)],
+    place: &Place,
 ) -> Result<(), Failure> {
     let sink = Files {
         client: &client.for_uploads()?,
-        place: place.to_vec(),
+        place,
         bar: Mutex::new(progress("uploading", bytes)),
     };
     let chunks = futures::stream::poll_fn(move |cx| chunks.poll_recv(cx)).map(Ok::<_, Error>);
@@ -98,9 +93,9 @@ pub(crate) async fn upload_chunks(
 pub(crate) async fn upload_known(
     client: &Client,
     content: &PendingUpload,
-    place: &[(&'static str, String)],
+    place: &Place,
 ) -> Result<(), Failure> {
-    let stored = send(client, content.path(), place.to_vec()).await?;
+    let stored = send(client, content.path(), place).await?;
     match stored == content.blob() {
         true => Ok(()),
         false => Err(Failure::input(content.changed().to_string())),
@@ -127,8 +122,7 @@ pub(crate) fn place_of(definition: &Definition) -> Vec<(&'static str, String)> {
 
 struct Files<'a> {
     client: &'a Client,
-    /// The query that selects the store and the area.
-    place: Vec<(&'static str, String)>,
+    place: &'a Place,
     bar: Mutex<ProgressBar>,
 }
 
@@ -157,9 +151,7 @@ impl Files<'_> {
     ) -> Result<(), Error> {
         let limit = self.client.timeout() + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND);
         let request = |it: reqwest::RequestBuilder| {
-            it.query(&self.place)
-                .query(&[("bytes", bytes)])
-                .body(body())
+            it.query(self.place).query(&[("bytes", bytes)]).body(body())
         };
         self.client
             .transfer(Method::PUT, path, limit, request)
@@ -189,7 +181,7 @@ impl BlobSink for Files<'_> {
     async fn put_piece(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
         let (path, bytes) = (format!("/v1/files/{digest}"), content.len() as u64);
         let request = |it: reqwest::RequestBuilder| {
-            it.query(&self.place)
+            it.query(self.place)
                 .query(&[("bytes", bytes)])
                 .timeout(self.client.timeout())
         };

@@ -17,6 +17,20 @@ use crate::failure::Failure;
 /// After this time, the diff of a file is still right, but no longer the shortest.
 const SEARCH_FOR: Duration = Duration::from_secs(1);
 
+/// Downloads a bundle into a folder. `holder` names what allows the caller to read it.
+pub(crate) async fn unpack(
+    client: &Client,
+    digest: &str,
+    holder: (&str, String),
+    target: &Path,
+) -> Result<(), Failure> {
+    let folder = tempfile::tempdir().map_err(failed)?;
+    let packed = folder.path().join("bundle");
+    download(client, &format!("/v1/bundles/{digest}"), &[holder], &packed).await?;
+    fs::create_dir_all(target).map_err(failed)?;
+    bundle::unpack_file(&packed, target).map_err(failed)
+}
+
 /// The unpacked files of a bundle.
 pub(crate) struct Files(tempfile::TempDir);
 
@@ -29,10 +43,7 @@ impl Files {
     ) -> Result<Self, Failure> {
         let files = tempfile::tempdir().map_err(failed)?;
         if let Some(digest) = digest {
-            let folder = tempfile::tempdir().map_err(failed)?;
-            let packed = folder.path().join("bundle");
-            download(client, &format!("/v1/bundles/{digest}"), &[holder], &packed).await?;
-            bundle::unpack_file(&packed, files.path()).map_err(failed)?;
+            unpack(client, digest, holder, files.path()).await?;
         }
         Ok(Self(files))
     }

@@ -68,6 +68,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "workflows",
             "workflow",
             "schedule",
+            "days",
             "backfill",
         ],
     ),

@@ -69,9 +69,10 @@ pub(super) fn usual(program: &Command, words: &[OsString]) -> Option<Vec<OsStrin
         ("run" | "runs", "watch") => (2, vec!["status", "--watch"]),
         ("run" | "runs", _) if takes_run => (1, vec![]),
         ("workflow" | "workflows", "list" | "ls") => (2, vec!["workflows"]),
-        ("workflow" | "workflows", "run" | "check" | "deploy" | "backfill" | "profile") => {
-            (1, vec![])
-        }
+        (
+            "workflow" | "workflows",
+            "run" | "check" | "deploy" | "days" | "backfill" | "profile",
+        ) => (1, vec![]),
         ("workflows", _) if !verb.is_empty() => (1, vec!["workflow"]),
         ("approvals", "list" | "ls") => (2, vec!["approvals"]),
         ("approvals", "approve" | "reject") => (1, vec![]),

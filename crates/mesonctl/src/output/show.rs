@@ -5,6 +5,7 @@
 use std::io::Write;
 
 use console::Style;
+use meson_core::definition::Program;
 use meson_core::run::view::{RunView, StepView};
 use meson_protocol::api::{
     ArtifactView, ClusterView, EventView, MissingShard, Page, PauseView, RunSummary, ShardView,
@@ -68,25 +69,22 @@ pub(crate) fn pause(run: &RunView) -> Option<String> {
 
 /// Returns a symbol for the state of a run or step, for output without colors.
 pub(crate) fn mark(state: &str) -> &'static str {
-    match state {
-        "succeeded" | "memoized" => "✓",
-        "failed" | "timed_out" | "killed" | "upstream_failed" | "cancelled" | "stuck" => "✗",
-        "skipped" => "-",
-        "waiting" | "queued" => "·",
-        _ => "▸",
-    }
+    look(state).0
 }
 
-fn color(state: &str) -> Style {
+/// Returns the symbol and the color of a state.
+fn look(state: &str) -> (&'static str, Style) {
     let plain = Style::new();
     match state {
-        "succeeded" | "memoized" => plain.green(),
+        "succeeded" | "memoized" => ("✓", plain.green()),
         "failed" | "timed_out" | "killed" | "upstream_failed" | "cancelled" | "stuck" => {
-            plain.red()
+            ("✗", plain.red())
         }
-        "activated" => plain.blue(),
-        "waiting" | "queued" | "skipped" => plain.dim(),
-        _ => plain.yellow(),
+        "skipped" => ("-", plain.dim()),
+        "waiting" | "queued" | "missing" => ("·", plain.dim()),
+        "stale" => ("!", plain.yellow()),
+        "activated" => ("▸", plain.blue()),
+        _ => ("▸", plain.yellow()),
     }
 }
 
@@ -109,9 +107,17 @@ pub(crate) fn state_text(state: &str, retry_at: Option<&str>) -> String {
     }
 }
 
+/// Returns a name like `fit[3]`. Outside of loops, `iteration` is empty.
+pub(crate) fn step_name(step: &str, iteration: &str) -> String {
+    match iteration {
+        "" => step.to_owned(),
+        _ => format!("{step}[{iteration}]"),
+    }
+}
+
 /// Returns whether a step is the function of a dynamic workflow.
 pub(crate) fn is_function(step: &StepView) -> bool {
-    step.kind == "dynamic"
+    step.program == Program::Dynamic
 }
 
 /// Returns the state of a step. A function that has ended its process is `waiting`, like a step that has not started.
@@ -125,7 +131,8 @@ pub(crate) fn step_state(step: &StepView) -> String {
 }
 
 pub(crate) fn state_cell(state: &str, text: &str) -> Cell {
-    Cell::new(format!("{} {text}", mark(state))).styled(color(state))
+    let (mark, color) = look(state);
+    Cell::new(format!("{mark} {text}")).styled(color)
 }
 
 /// Returns the state of a step in one line.
@@ -144,6 +151,17 @@ pub(crate) fn step_line(step: &StepView) -> String {
     line
 }
 
+/// Fails after an incomplete list, so that a script does not take it for all there is.
+pub(crate) fn require_all_shards(what: &str, missing: &[MissingShard]) -> Result<(), Failure> {
+    warn_missing_shards(what, missing);
+    match missing.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::unreachable(format!(
+            "cannot list all {what}: a shard has not answered"
+        ))),
+    }
+}
+
 /// Warns on standard error that a list is incomplete, because some shards did not answer.
 pub(crate) fn warn_missing_shards(what: &str, missing: &[MissingShard]) {
     for MissingShard { shard, reason } in missing {
@@ -158,14 +176,21 @@ pub(crate) fn runs(page: &Page<RunSummary>) -> String {
     if page.items.is_empty() {
         return "no runs".to_owned();
     }
-    let mut table = table(&["RUN", "STATE", "STARTED", "FINISHED"]);
+    let columns = if page.items.iter().any(|it| it.time.is_some()) {
+        5
+    } else {
+        4
+    };
+    let mut table = table(&["RUN", "STATE", "STARTED", "FINISHED", "FOR"][..columns]);
     for run in &page.items {
-        table.add_row([
+        let cells = [
             Cell::new(&run.id),
             state_cell(&run.state, &run.state),
             Cell::new(run.started_at.as_deref().unwrap_or("")),
             Cell::new(run.finished_at.as_deref().unwrap_or("")),
-        ]);
+            Cell::new(run.time.as_deref().unwrap_or("")),
+        ];
+        table.add_row(cells.into_iter().take(columns));
     }
     table.to_string()
 }
@@ -226,7 +251,7 @@ pub(crate) fn artifact(artifact: &ArtifactView) -> String {
 
 /// Says where the logs, metrics and checkpoints of a step are, if it calls a workflow.
 pub(crate) fn called_run(step: &StepView) -> Option<String> {
-    (step.kind == "workflow").then(|| {
+    (step.program == Program::Workflow).then(|| {
         format!("step {} calls a workflow, whose steps are in a run of its own; `mesonctl runs` lists it", step.name)
     })
 }

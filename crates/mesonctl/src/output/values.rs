@@ -11,12 +11,17 @@ const MAX_CHARS: usize = 60;
 const MAX_OUTPUTS: usize = 12;
 
 /// Returns a number with four significant digits.
-pub(crate) fn digits(value: f64) -> String {
+fn digits(value: f64) -> String {
     let short: f64 = format!("{value:.3e}").parse().unwrap_or(value);
     match short == 0.0 || (1e-4..1e9).contains(&short.abs()) {
         true => short.to_string(),
         false => format!("{short:e}"),
     }
+}
+
+/// Returns the value of a metric. `None`: it is not finite.
+pub(crate) fn metric(value: Option<f64>) -> String {
+    value.map_or_else(|| "NaN".to_owned(), digits)
 }
 
 /// Returns a size like `1.5 MiB`.

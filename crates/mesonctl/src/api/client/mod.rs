@@ -15,7 +15,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use self::send::{Failed, IN_DOUBT, TimedResponse, send_once};
+pub(crate) use self::send::IN_DOUBT;
+use self::send::{Failed, TimedResponse, send_once};
 use crate::api::connection::{self, Target, reason};
 use crate::api::members::Members;
 use crate::api::patience::{self, LATE_LOGS, OUTAGE, PAUSE};
@@ -126,14 +127,14 @@ impl Client {
         }
     }
 
-    /// Returns the cluster for another program. The coordinator that answered last comes first.
-    pub(crate) fn target(&self) -> Target {
-        let mut urls = self.urls.to_vec();
+    /// Returns the cluster for the client in Python. The coordinator that answered last comes first.
+    pub(crate) fn for_python(&self) -> serde_json::Value {
+        let (mut urls, target) = (self.urls.to_vec(), &self.target);
         urls.rotate_left(self.contact().current % self.urls.len().max(1));
-        Target {
-            urls,
-            ..self.target.clone()
-        }
+        serde_json::json!({
+            "urls": urls, "ca": target.ca, "token": target.token,
+            "is_default": target.is_default, "timeout": self.timeout.as_secs(),
+        })
     }
 
     pub(crate) fn timeout(&self) -> Duration {
@@ -290,10 +291,7 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, Failure> {
-        let response = self
-            .send(Method::POST, path, |request| request.json(body))
-            .await?;
-        decode(response).await
+        self.write(Method::POST, path, |it| it.json(body)).await
     }
 
     pub(crate) async fn put_json<T: DeserializeOwned>(
@@ -301,15 +299,27 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, Failure> {
-        let response = self
-            .send(Method::PUT, path, |request| request.json(body))
-            .await?;
-        decode(response).await
+        self.write(Method::PUT, path, |it| it.json(body)).await
     }
 
     pub(crate) async fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        let response = self.send(Method::DELETE, path, |request| request).await?;
-        decode(response).await
+        self.write(Method::DELETE, path, |it| it).await
+    }
+
+    /// Sends a write, and reads its response.
+    async fn write<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        build: impl Fn(RequestBuilder) -> RequestBuilder,
+    ) -> Result<T, Failure> {
+        let TimedResponse { response, deadline } = self.send(method, path, build).await?;
+        let url = response.url().to_string();
+        match timeout_at(deadline, response.json()).await {
+            Ok(Ok(value)) => Ok(value),
+            Ok(Err(error)) => Err(unreadable(&url, &reason(&error)).and(IN_DOUBT)),
+            Err(_) => Err(late(&url).and(IN_DOUBT)),
+        }
     }
 
     /// Uploads bytes by `PUT`. A slow connection may use the whole time limit.
@@ -317,9 +327,8 @@ impl Client {
         &self,
         path: &str,
         query: &[(&str, String)],
-        body: Vec<u8>,
+        body: bytes::Bytes,
     ) -> Result<(), Failure> {
-        let body = bytes::Bytes::from(body);
         self.for_slow_requests(self.timeout)?
             .send(Method::PUT, path, |request| {
                 request.query(query).body(body.clone())
@@ -360,17 +369,6 @@ impl Client {
             .send(Method::GET, path, |request| request.query(query))
             .await?;
         Ok((response.headers().clone(), response.bytes_stream()))
-    }
-}
-
-/// Reads the response to a write.
-async fn decode<T: DeserializeOwned>(response: TimedResponse) -> Result<T, Failure> {
-    let TimedResponse { response, deadline } = response;
-    let url = response.url().to_string();
-    match timeout_at(deadline, response.json()).await {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(error)) => Err(unreadable(&url, &reason(&error)).and(IN_DOUBT)),
-        Err(_) => Err(late(&url).and(IN_DOUBT)),
     }
 }
 

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 
 /// The code of an error that comes from a proxy.
 const NOT_MESON: &str = "not_meson";
-pub(super) const IN_DOUBT: &str =
+pub(crate) const IN_DOUBT: &str =
     "the request may still take effect; check that before you repeat it";
 
 impl Client {

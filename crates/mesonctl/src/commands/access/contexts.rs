@@ -12,7 +12,7 @@ use crate::api::client::Client;
 use crate::api::connection::Target;
 use crate::api::paths::{user_folder, valid_name};
 use crate::commands::access::tokens::OFFLINE_LIFETIME;
-use crate::failure::Failure;
+use crate::failure::{Failure, from_toml};
 use crate::output::show;
 
 #[derive(clap::Subcommand)]
@@ -109,15 +109,7 @@ impl Contexts {
                 &"it is not UTF-8 text; correct the file or delete it",
             ));
         };
-        toml::from_str(&text).map_err(|error| {
-            // The complete error quotes the line, which may contain a token.
-            let before = error.span().and_then(|it| text.get(..it.start));
-            let line = before.unwrap_or_default().matches('\n').count() + 1;
-            let message = error.message();
-            refuse(&format!(
-                "line {line}: {message}; correct the file or delete it"
-            ))
-        })
+        from_toml(&text).map_err(|it| refuse(&format!("{it}; correct the file or delete it")))
     }
 
     /// Writes the file with mode 0600, because it contains tokens.

@@ -78,16 +78,6 @@ pub(crate) async fn start_if_needed(target: &Target, timeout: Duration) -> Resul
     Ok(())
 }
 
-/// Returns the URL of the user's coordinator on this machine. `get` reads a variable.
-pub(crate) fn url(get: impl Fn(&str) -> Option<String>) -> String {
-    Local::new(get).url()
-}
-
-/// Returns the token for that coordinator, if it has needed one.
-pub(crate) fn token(get: impl Fn(&str) -> Option<String>) -> Option<String> {
-    Local::new(get).token()
-}
-
 #[derive(PartialEq)]
 enum Port {
     Free,
@@ -96,23 +86,26 @@ enum Port {
     OfOtherUser,
 }
 
-struct Local {
+/// The user's coordinator on this machine.
+pub(super) struct Local {
     /// Data of the coordinator, its log, and the file with its process id.
     folder: PathBuf,
 }
 
 impl Local {
-    fn new(get: impl Fn(&str) -> Option<String>) -> Self {
+    /// `get` reads a variable.
+    pub(super) fn new(get: impl Fn(&str) -> Option<String>) -> Self {
         Self {
             folder: user_folder(get, "XDG_DATA_HOME", ".local/share").join("meson/local"),
         }
     }
 
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         std::fs::read_to_string(self.folder.join(URL_FILE)).unwrap_or_else(|_| LOCAL.to_owned())
     }
 
-    fn token(&self) -> Option<String> {
+    /// Returns the token for the coordinator, if it has needed one.
+    pub(super) fn token(&self) -> Option<String> {
         std::fs::read_to_string(self.folder.join(TOKEN_FILE)).ok()
     }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::api::connection::Target;
 use crate::api::members::Members;
 use crate::commands::access::contexts::Contexts;
-use crate::commands::access::local;
+use crate::commands::access::local::Local;
 use crate::failure::Failure;
 
 /// Heading of the options that all commands have.
@@ -80,9 +80,10 @@ pub(crate) fn find_named(
         None => match Contexts::read(contexts)?.find(context.or_else(|| get("MESON_CONTEXT")))? {
             Some((name, context)) => (Some(name), context),
             None => {
-                let mut target = from_environment(vec![local::url(get)], &get)?;
+                let local = Local::new(get);
+                let mut target = from_environment(vec![local.url()], &get)?;
                 target.is_default = true;
-                target.token = target.token.or_else(|| local::token(get));
+                target.token = target.token.or_else(|| local.token());
                 (None, target)
             }
         },

@@ -1,9 +1,8 @@
 //! `mesonctl cluster`: shows the cluster, and changes its members and leaders.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use meson_protocol::api::{ClusterView, JoinNode, ReshapeOptions, TransferShard, UpgradedCluster};
+use meson_protocol::api::{ClusterView, JoinNode, TransferShard, UpgradedCluster};
 use serde_json::Value;
 
 use crate::api::client::Client;
@@ -30,22 +29,7 @@ pub(crate) enum ClusterCommand {
     /// Print the nodes and the groups of shards, in the form that `apply` reads.
     Shape,
     /// Give the cluster the nodes and the groups of shards in a file, while it works. The change continues without this command.
-    Apply {
-        /// A configuration of mesond, or only its tables `cluster.member` and `cluster.group`.
-        file: PathBuf,
-        /// Print the moves, and change nothing.
-        #[arg(long)]
-        dry_run: bool,
-        /// Let replicas with confined runs leave their regions, and retire a region whose store has confined files.
-        #[arg(long)]
-        unconfine: bool,
-        /// Close the pools that the file leaves out, even if active runs or deployments need them.
-        #[arg(long)]
-        close_pools: bool,
-        /// Return when the change has begun.
-        #[arg(long, conflicts_with = "dry_run")]
-        no_wait: bool,
-    },
+    Apply(shape::Apply),
     /// End the change that `apply` has begun. Its finished moves stay.
     Cancel,
     /// Move the leadership of a shard to another coordinator.
@@ -58,7 +42,7 @@ pub(crate) enum ClusterCommand {
     /// Finish an upgrade, when all coordinators run the new release. Afterwards no coordinator can go back to
     /// the previous release.
     Upgrade,
-    /// Move all shard leadership off a coordinator before you stop it. A restart ends the drain. Warns if a shard needs it
+    /// Move all shard leadership off a coordinator before you stop it. A restart ends the drain. Fails if a shard needs it
     /// for its majority.
     Drain {
         /// Node number of the coordinator.
@@ -130,20 +114,7 @@ pub(crate) async fn run(
         ClusterCommand::Prepare(_) => unreachable!("it needs no client, so `run` has it"),
         ClusterCommand::Verify => return verify::run(client, json).await,
         ClusterCommand::Shape => return shape::print(client, json).await,
-        ClusterCommand::Apply {
-            file,
-            dry_run,
-            unconfine,
-            close_pools,
-            no_wait,
-        } => {
-            let options = ReshapeOptions {
-                dry_run,
-                unconfine,
-                close_pools,
-            };
-            return shape::apply(client, &file, options, !no_wait, json).await;
-        }
+        ClusterCommand::Apply(options) => return shape::apply(client, &options, json).await,
         ClusterCommand::Cancel => {
             let _: Value = client.delete("/v1/cluster/shape/change").await?;
             report("no change is in progress any more".to_owned());
@@ -168,13 +139,10 @@ pub(crate) async fn run(
             drain::set(client, node, false).await?;
             report(format!("node {node} can lead shards again"));
         }
-        ClusterCommand::Drain { node, wait, .. } => match drain::run(client, node, wait).await? {
-            None => report(format!("node {node} leads no shards: you can stop it")),
-            Some(danger) => {
-                report(format!("node {node} leads no shards"));
-                eprintln!("warning: {danger}");
-            }
-        },
+        ClusterCommand::Drain { node, wait, .. } => {
+            drain::run(client, node, wait).await?;
+            report(format!("node {node} leads no shards: you can stop it"));
+        }
         ClusterCommand::Join {
             node,
             addr,

@@ -22,8 +22,8 @@ pub(super) async fn set(client: &Client, node: u64, on: bool) -> Result<(), Fail
     Ok(())
 }
 
-/// Drains a node. Returns a warning if a shard needs it. With `wait`, returns only when none does.
-pub(super) async fn run(client: &Client, node: u64, wait: bool) -> Result<Option<String>, Failure> {
+/// Drains a node. Fails if a shard needs it. With `wait`, waits until none does.
+pub(super) async fn run(client: &Client, node: u64, wait: bool) -> Result<(), Failure> {
     let patient = client.patient(format!("the drain of node {node} continues"));
     loop {
         if wait {
@@ -32,30 +32,33 @@ pub(super) async fn run(client: &Client, node: u64, wait: bool) -> Result<Option
             // A node that has just started can lead before its first report.
             let leads = shards.iter().any(|it| it.leader == Some(node));
             if !leads && nodes.iter().any(|it| it.id == node && it.state == "down") {
-                return Ok(None);
+                return Ok(());
             }
         }
         set(client, node, true).await?;
         wait_until_drained(&patient, node).await?;
         match danger_of(&patient, node).await? {
-            None => return Ok(None),
+            None => return Ok(()),
             // Another command may have drained another node at the same time, and now waits for this one.
             Some(_) if wait => {
                 set(client, node, false).await?;
                 tokio::time::sleep(with_jitter(DANGER_POLL)).await;
             }
-            Some(Danger {
-                message,
-                is_lasting: true,
-                ..
-            }) => return Ok(Some(message)),
+            Some(danger) if danger.is_lasting => return Err(lasting(&danger)),
             Some(Danger { message, .. }) => {
-                return Ok(Some(format!(
-                    "do not stop it now: {message}; wait with `mesonctl cluster drain {node} --wait`"
+                return Err(Failure::unreachable(format!(
+                    "node {node} leads no shards, but do not stop it now: {message}; wait with `mesonctl cluster drain {node} --wait`"
                 )));
             }
         }
     }
+}
+
+fn lasting(danger: &Danger) -> Failure {
+    Failure::input(format!(
+        "{}; add a node or a witness, or accept a pause and stop the node without a drain",
+        danger.message
+    ))
 }
 
 /// Returns a warning for each node that is needed only because others are missing.
@@ -89,10 +92,7 @@ async fn wait_until_safe(client: &Client, node: u64) -> Result<(), Failure> {
     let mut shown = Vec::new();
     while let Some(danger) = danger_of(&client, node).await? {
         if danger.is_lasting {
-            return Err(Failure::input(format!(
-                "{}; add a node or a witness, or accept a pause and stop the node without a drain",
-                danger.message
-            )));
+            return Err(lasting(&danger));
         }
         // The shards change with each step of a repair.
         if !shown.contains(&danger.missing) {

@@ -1,26 +1,44 @@
 //! `mesonctl cluster shape` and `apply`: print the nodes, groups, pools and stores of the cluster, and change them.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use meson_artifacts::StoreConfig;
 use meson_core::definition::Replication;
 use meson_protocol::api::{
-    ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlaces, ShapePlan, ShapePool,
-    ShapeProgress, ShapeView, StoreView,
+    ClusterShape, Group, ShapeMember, ShapePlaces, ShapePlan, ShapePool, ShapeProgress, ShapeView,
+    StoreView,
 };
 use meson_protocol::survival;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::api::client::Client;
-use crate::failure::Failure;
+use crate::failure::{Failure, from_toml};
 use crate::output::show;
 
 const PATH: &str = "/v1/cluster/shape";
 const POLL: Duration = Duration::from_millis(250);
 const CONTINUES: &str =
     "the change continues; to follow it, repeat this command with the URL of a node that stays";
+
+#[derive(clap::Args)]
+pub(crate) struct Apply {
+    /// A configuration of mesond, or only its tables `cluster.member` and `cluster.group`.
+    file: PathBuf,
+    /// Print the moves, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Let replicas with confined runs leave their regions, and retire a region whose store has confined files.
+    #[arg(long)]
+    unconfine: bool,
+    /// Close the pools that the file leaves out, even if active runs or deployments need them.
+    #[arg(long)]
+    close_pools: bool,
+    /// Return when the change has begun.
+    #[arg(long, conflicts_with = "dry_run")]
+    no_wait: bool,
+}
 
 /// The part of a configuration of `mesond` that describes the shape.
 #[derive(Serialize, Deserialize)]
@@ -105,7 +123,7 @@ fn parse(text: &str) -> Result<ClusterShape, String> {
         cluster,
         pool,
         store,
-    } = toml::from_str(text).map_err(|error| error.to_string())?;
+    } = from_toml(text)?;
     if let Some(key) = cluster
         .others
         .keys()
@@ -189,13 +207,8 @@ pub(crate) fn step(change: &ShapeProgress) -> String {
     format!("[{}/{}] {}", change.done + 1, change.moves, change.current)
 }
 
-pub(crate) async fn apply(
-    client: &Client,
-    file: &Path,
-    options: ReshapeOptions,
-    waits: bool,
-    json: bool,
-) -> Result<(), Failure> {
+pub(crate) async fn apply(client: &Client, options: &Apply, json: bool) -> Result<(), Failure> {
+    let (file, waits) = (&options.file, !options.no_wait);
     let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
     let shape = text.and_then(|text| parse(&text));
     let shape = shape
@@ -346,5 +359,10 @@ mod tests {
             let problem = parse(&text).unwrap_err();
             assert!(problem.contains(reason), "{problem}");
         }
+        let problem = parse("[store]\noptions = { key = hunter2 }").unwrap_err();
+        assert!(
+            problem.starts_with("line 2") && !problem.contains("hunter2"),
+            "{problem}"
+        );
     }
 }

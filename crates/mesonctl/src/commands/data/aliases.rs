@@ -2,13 +2,13 @@
 
 use meson_core::alias;
 use meson_core::owner::Owner;
-use meson_protocol::api::{AliasVersion, AliasView, RunDetail, SetAlias};
+use meson_protocol::api::{AliasSet, AliasVersion, AliasView, RunDetail, SetAlias};
 use serde_json::{Value, json};
 
 use crate::api::client::Client;
+use crate::api::paths::escape;
 use crate::api::paths::{run_path, segment};
 use crate::api::whose;
-use crate::commands::data::artifacts::escape;
 use crate::commands::data::promote::{Selection, promote};
 use crate::commands::runs::run_names;
 use crate::failure::Failure;
@@ -20,7 +20,7 @@ pub(crate) enum AliasCommand {
     List,
     /// Show the versions that an alias has named, the present one first.
     History(NamedAlias),
-    /// Let an alias name a version, or the result of a run. This starts the workflows with its trigger.
+    /// Let an alias name a version, the one that a run has promoted, or else its result. This starts the workflows with its trigger.
     Set {
         /// The name of the artifact, `@`, and a name.
         alias: String,
@@ -32,7 +32,7 @@ pub(crate) enum AliasCommand {
         #[arg(long)]
         owner: Option<Owner>,
     },
-    /// Let an alias name its previous version again.
+    /// Let an alias name its previous version again. Each further call goes back one more.
     Back(NamedAlias),
     /// Delete an alias with its history. Retention can then delete its versions.
     Delete(NamedAlias),
@@ -75,18 +75,12 @@ pub(crate) async fn run(
         }
         AliasCommand::Back(NamedAlias { alias, owner }) => {
             let found = find_to_change(client, &alias, owner).await?;
-            let previous = found.history.into_iter().nth(1);
+            let previous = found
+                .previous
+                .and_then(|it| found.history.into_iter().nth(it));
             let previous = previous
-                .ok_or_else(|| Failure::input(format!("{alias} has had no other version")))?;
-            let (id, owner) = (previous.id, Some(found.owner));
-            set(
-                client,
-                &alias,
-                SetAlias { id, owner },
-                &format!("?digest={}", previous.digest),
-                json,
-            )
-            .await
+                .ok_or_else(|| Failure::input(format!("{alias} has had no earlier version")))?;
+            set_to_known(client, &alias, (previous, true), found.owner, json).await
         }
         AliasCommand::Delete(NamedAlias { alias, owner }) => {
             let owner = find_to_change(client, &alias, owner).await?.owner;
@@ -173,16 +167,8 @@ async fn set_to_any(
             return Err(refusal);
         }
         let AliasView { owner, history, .. } = find_to_change(client, &id, owner).await?;
-        let AliasVersion { id, digest, .. } = history.into_iter().next().ok_or(refusal)?;
-        let owner = Some(owner);
-        return set(
-            client,
-            alias,
-            SetAlias { id, owner },
-            &format!("?digest={digest}"),
-            json,
-        )
-        .await;
+        let version = history.into_iter().next().ok_or(refusal)?;
+        return set_to_known(client, alias, (version, false), owner, json).await;
     }
     let found = async {
         client
@@ -204,6 +190,19 @@ async fn set_to_any(
     })
 }
 
+/// Sets an alias to a version from a history. Its id may have other content now, so the request names the digest.
+async fn set_to_known(
+    client: &Client,
+    alias: &str,
+    (version, is_back): (AliasVersion, bool),
+    owner: Owner,
+    json: bool,
+) -> Result<(), Failure> {
+    let (id, owner) = (version.id, Some(owner));
+    let query = format!("?digest={}&back={is_back}", version.digest);
+    set(client, alias, SetAlias { id, owner }, &query, json).await
+}
+
 async fn set(
     client: &Client,
     alias: &str,
@@ -211,8 +210,8 @@ async fn set(
     query: &str,
     json: bool,
 ) -> Result<(), Failure> {
-    let answer: Value = client.put_json(&(path(alias)? + query), &request).await?;
-    show::print(json, &answer, |_| format!("{alias} is {}", request.id))
+    let answer: AliasSet = client.put_json(&(path(alias)? + query), &request).await?;
+    show::print(json, &answer, |it| format!("{alias} is {}", it.id))
 }
 
 fn row(version: &AliasVersion) -> [String; 3] {

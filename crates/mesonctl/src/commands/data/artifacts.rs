@@ -5,12 +5,12 @@ use std::path::{Component, Path, PathBuf};
 
 use meson_artifacts::{BlobRef, Digest, is_program, unpack_download, verify_download};
 use meson_core::owner::Owner;
-use meson_protocol::api::{ArtifactView, Page, RegisterArtifact};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use meson_protocol::api::{ArtifactView, Page, RegisterArtifact, VersionFacts};
 
 use crate::api::client::Client;
-use crate::api::paths::{owner_query, valid_name};
+use crate::api::paths::{escape, owner_query, valid_name};
 use crate::api::{transfers, whose};
+use crate::commands::data::record;
 use crate::commands::runs::run_names;
 use crate::failure::Failure;
 use crate::output::show;
@@ -25,7 +25,7 @@ pub(crate) enum ArtifactCommand {
         /// Show only artifacts with this name.
         name: Option<String>,
     },
-    /// Show one artifact.
+    /// Show a version, with the time, parameters, scores, data, code and approvals that have made it.
     Show(NamedVersion),
     /// Download an artifact. After an interruption, the same command continues.
     Fetch {
@@ -37,6 +37,9 @@ pub(crate) enum ArtifactCommand {
         /// Download only this file or subfolder of a folder. Its name is then the default of --to.
         #[arg(long, value_name = "PATH")]
         file: Option<PathBuf>,
+        /// Download the files of the workflow that has made it instead. The default of --to is then `code`.
+        #[arg(long, conflicts_with = "file")]
+        code: bool,
     },
     /// Delete an artifact. Its content stays in the store while a run or an alias refers to it.
     Delete {
@@ -86,6 +89,19 @@ impl NamedVersion {
         }
     }
 
+    /// Returns what names the found version in a path. An alias keeps its content even if the artifact with that id is replaced.
+    fn id_of<'a>(&'a self, found: &'a ArtifactView) -> Result<&'a str, Failure> {
+        let (_, id) = self.name_and_id()?;
+        Ok(if id.starts_with('@') { id } else { &found.id })
+    }
+
+    async fn facts(&self, client: &Client, found: &ArtifactView) -> Result<VersionFacts, Failure> {
+        let path = format!("{}/record", path(&found.name, self.id_of(found)?)?);
+        client
+            .get(&path, &owner_query(Some(found.owner.clone())))
+            .await
+    }
+
     /// Returns the version. One with exactly this id comes before that of a run.
     pub(crate) async fn find(&self, client: &Client) -> Result<ArtifactView, Failure> {
         let (name, id) = self.name_and_id()?;
@@ -102,7 +118,9 @@ impl NamedVersion {
         let Ok(run) = run_names::resolve(client, id, run_names::Purpose::Read).await else {
             return Err(missing);
         };
-        let mut found = all(client, Some(name.to_owned())).await?;
+        let found = all(client, Some(name.to_owned())).await?;
+        show::require_all_shards("artifacts", &found.missing)?;
+        let mut found = found.items;
         found.retain(|it| {
             it.run.as_str() == run && self.owner.as_ref().is_none_or(|own| *own == it.owner)
         });
@@ -117,6 +135,14 @@ impl NamedVersion {
     }
 }
 
+#[derive(serde::Serialize)]
+struct Shown {
+    #[serde(flatten)]
+    artifact: ArtifactView,
+    #[serde(flatten)]
+    facts: VersionFacts,
+}
+
 /// Runs `command`, by default `list`.
 pub(crate) async fn run(
     command: Option<ArtifactCommand>,
@@ -125,26 +151,40 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match command.unwrap_or(ArtifactCommand::List { name: None }) {
         ArtifactCommand::List { name } => {
-            show::print(json, &all(client, name).await?, |it| show::artifacts(it))
+            let page = all(client, name).await?;
+            show::print(json, &page.items, |it| show::artifacts(it))?;
+            show::require_all_shards("artifacts", &page.missing)
         }
         ArtifactCommand::Show(version) => {
             let artifact = version.find(client).await?;
-            let scores = match json {
-                true => String::new(),
-                false => crate::commands::runs::ranking::of_version(client, &artifact).await,
-            };
-            show::print(json, &artifact, |it| show::artifact(it) + &scores)
+            let facts = version.facts(client, &artifact).await?;
+            let text = show::artifact(&artifact) + &record::text(&facts);
+            show::print(json, &Shown { artifact, facts }, |_| text)
         }
-        ArtifactCommand::Fetch { version, to, file } => {
-            fetch(client, &version, &version.find(client).await?, to, file).await
+        ArtifactCommand::Fetch {
+            version,
+            to,
+            code: true,
+            ..
+        } => {
+            let artifact = version.find(client).await?;
+            let (facts, target) = (
+                version.facts(client, &artifact).await?,
+                to.unwrap_or_else(|| "code".into()),
+            );
+            record::fetch_code(
+                client,
+                (&artifact, version.id_of(&artifact)?),
+                facts,
+                &target,
+            )
+            .await
         }
+        ArtifactCommand::Fetch {
+            version, to, file, ..
+        } => fetch(client, &version, &version.find(client).await?, to, file).await,
         ArtifactCommand::Delete { name, id, owner } => {
-            let query = owner.map(|it| {
-                format!(
-                    "?owner={}",
-                    utf8_percent_encode(&it.to_string(), NON_ALPHANUMERIC)
-                )
-            });
+            let query = owner.map(|it| format!("?owner={}", escape(&it)));
             let answer: serde_json::Value = client
                 .delete(&(path(&name, &id)? + &query.unwrap_or_default()))
                 .await?;
@@ -183,14 +223,10 @@ pub(crate) async fn run(
     }
 }
 
-async fn all(client: &Client, name: Option<String>) -> Result<Vec<ArtifactView>, Failure> {
+async fn all(client: &Client, name: Option<String>) -> Result<Page<ArtifactView>, Failure> {
     let mut query = vec![("partial", "true".to_owned())];
     query.extend(name.map(|name| ("name", name)));
-    let all: Page<ArtifactView> = client
-        .list("/v1/artifacts", &query, PAGE, usize::MAX)
-        .await?;
-    show::warn_missing_shards("artifacts", &all.missing);
-    Ok(all.items)
+    client.list("/v1/artifacts", &query, PAGE, usize::MAX).await
 }
 
 fn path(name: &str, id: &str) -> Result<String, Failure> {
@@ -203,18 +239,6 @@ fn path(name: &str, id: &str) -> Result<String, Failure> {
     ))
 }
 
-/// Percent-encodes an artifact id, which may contain any character.
-pub(crate) fn escape(text: &str) -> String {
-    text.bytes()
-        .map(|byte| match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                char::from(byte).to_string()
-            }
-            _ => format!("%{byte:02X}"),
-        })
-        .collect()
-}
-
 /// Downloads an artifact, or its `file`, to `to` or to its name in the current folder.
 pub(crate) async fn fetch(
     client: &Client,
@@ -223,13 +247,7 @@ pub(crate) async fn fetch(
     to: Option<PathBuf>,
     file: Option<PathBuf>,
 ) -> Result<(), Failure> {
-    let (name, id) = named.name_and_id()?;
-    // An alias keeps its content even if the artifact with that id is replaced.
-    let id = if id.starts_with('@') {
-        id
-    } else {
-        &artifact.id
-    };
+    let (name, id) = (artifact.name.as_str(), named.id_of(artifact)?);
     let query = owner_query(named.owner.clone());
     if query.is_empty() && !whose::is_own(client, &artifact.owner).await? {
         eprintln!(

@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 
 use meson_artifacts::{BlobRef, unpack_download, verify_download};
-use meson_core::run::view::{IterationPage, TrainingView};
+use meson_core::run::view::TrainingView;
 use meson_protocol::api::RunDetail;
 use meson_protocol::task::CHECKPOINT_NOTE;
 use serde_json::json;
 
 use crate::api::client::Client;
-use crate::api::paths::{run_path, valid_name};
+use crate::api::paths::run_path;
 use crate::api::transfers;
+use crate::commands::runs::results;
 use crate::failure::Failure;
 use crate::output::show;
 
@@ -95,8 +96,7 @@ async fn saved(
     client: &Client,
     args: &CheckpointArgs,
 ) -> Result<Vec<(String, TrainingView)>, Failure> {
-    let path = run_path(&args.run)?;
-    let detail: RunDetail = client.get(&path, &[]).await?;
+    let detail: RunDetail = client.get(&run_path(&args.run)?, &[]).await?;
     let step = detail
         .run
         .steps
@@ -115,20 +115,8 @@ async fn saved(
     }
     let mut all = Vec::from_iter(step.training.map(|it| (String::new(), it)));
     if step.iterations.is_some() {
-        let (path, mut after) = (
-            format!("{path}/steps/{}/iterations", valid_name(&args.step)?),
-            None,
-        );
-        loop {
-            let query = Vec::from_iter(after.into_iter().chain([("limit", "1000".to_owned())]));
-            let page: IterationPage = client.get(&path, &query).await?;
-            all.extend(
-                page.items
-                    .into_iter()
-                    .filter_map(|it| Some((it.iteration, it.training?))),
-            );
-            let Some(next) = page.next else { break };
-            after = Some(("after", next));
+        for it in results::iterations(client, &args.run, &args.step).await? {
+            all.extend(it.training.map(|training| (it.iteration, training)));
         }
     }
     all.retain(|(at, it)| {

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use meson_artifacts::BlobRef;
-use meson_core::definition::{KEPT_CHANGES, KEPT_FILES};
+use meson_core::definition::{KEPT_CHANGES, KEPT_FILES, Program};
 use meson_core::expression::ArtifactRef;
 use meson_protocol::api::RunDetail;
 use serde_json::Value;
 
 use crate::api::client::Client;
-use crate::api::paths::{run_path, valid_name};
+use crate::api::paths::{escape, run_path, valid_name};
 use crate::commands::data::artifacts::{self, NamedVersion};
 use crate::commands::runs::results;
 use crate::commands::runs::run_names;
@@ -18,8 +18,6 @@ use crate::failure::Failure;
 
 /// The default place of downloads. Git ignores it, so the next run does not send them as a part of the project.
 const FOLDER: &str = "meson-files";
-/// The steps that install packages have this name, perhaps with a number.
-const PACKAGES: &str = meson_core::definition::PYTHON_ENVIRONMENT;
 
 #[derive(clap::Args)]
 pub(crate) struct FetchArgs {
@@ -47,7 +45,7 @@ pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure>
     let (mut found, mut object) = (Vec::new(), None);
     for view in &run.steps {
         let name = &view.name;
-        if (args.step.as_ref()).map_or(!name.starts_with(PACKAGES), |it| it == name) {
+        if (args.step.as_ref()).map_or(view.program != Program::Install, |it| it == name) {
             let outputs = match &args.iteration {
                 Some(iteration) => outputs_of(client, &run.id, name, iteration).await?,
                 None => view.outputs.clone(),
@@ -145,7 +143,7 @@ async fn of_alias(client: &Client, name: String, to: Option<PathBuf>) -> Result<
         owner: None,
     };
     let version = named.find(client).await?;
-    let name = artifacts::escape(&format!("{}.{}", version.name, version.id));
+    let name = escape(&format!("{}.{}", version.name, version.id));
     let target = to.map_or_else(|| default_target(&name), Ok)?;
     artifacts::fetch(client, &named, &version, Some(target.clone()), None).await?;
     remove_list_of_changes(&version.file, &target);

@@ -33,21 +33,16 @@ pub(crate) fn promote(
     selection: &Selection,
     owner: Option<&Owner>,
 ) -> Result<String, Failure> {
-    let refused =
-        |why: &str| Failure::input(format!("cannot promote a result of run {}: {why}", run.id));
+    let action = format!("promote a result of run {}", run.id);
     if owner.is_some_and(|it| *it != run.owner) {
-        return Err(refused("it has another owner; remove --owner"));
+        return Err(Failure::input(format!(
+            "cannot {action}: it has another owner; remove --owner"
+        )));
     }
-    let request = json!({ "promote": alias, "run": run.id, "selection": selection });
-    let answer = python::ask_with(&request, Some(&client.target()))?;
-    let (version, _) = answer.ok_or_else(|| {
-        refused("there is no python3, version 3.9 or later, in the PATH; install it")
-    })?;
-    if selection.step.is_none()
-        && run
-            .steps
-            .iter()
-            .any(|it| matches!(it.kind.as_str(), "return" | "dynamic"))
+    let request = json!({ "promote": alias, "run": run.id, "selection": selection, "cluster": client.for_python() });
+    let ((version, is_promoted), _): ((String, bool), _) =
+        python::ask(&request, &action, "install it")?;
+    if !is_promoted && selection.step.is_none() && run.steps.iter().any(|it| it.program.is_result())
     {
         eprintln!(
             "note: this is the value that the workflow has returned; for the result of one step, add --step"

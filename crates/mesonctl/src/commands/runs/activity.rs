@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::api::client::Client;
 use crate::commands::runs::log_order::read;
 use crate::output::show;
-use crate::output::values::digits;
+use crate::output::values::metric;
 
 /// Iterations are added while fewer tasks are followed.
 const MAX_TASKS: usize = 4;
@@ -127,10 +127,7 @@ impl Activity {
 
 impl Task {
     fn name(&self) -> String {
-        match self.iteration.as_str() {
-            "" => self.step.clone(),
-            iteration => format!("{}[{iteration}]", self.step),
-        }
+        show::step_name(&self.step, &self.iteration)
     }
 
     fn status(&self) -> Vec<String> {
@@ -178,13 +175,7 @@ impl Task {
         );
         if let Some(found) = client.try_get::<RunCurves>(&path, TIMEOUT).await {
             let shown = found.curves.iter().take(MAX_METRICS);
-            let texts = shown.map(|it| {
-                format!(
-                    "{}={}",
-                    it.name,
-                    it.last.map_or_else(|| "NaN".to_owned(), digits)
-                )
-            });
+            let texts = shown.map(|it| format!("{}={}", it.name, metric(it.last)));
             self.metrics = plain(Vec::from_iter(texts).join(" ").as_bytes());
         }
     }

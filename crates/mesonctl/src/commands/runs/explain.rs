@@ -27,19 +27,23 @@ pub(crate) struct ExplainArgs {
 }
 
 pub(crate) async fn print(client: &Client, args: ExplainArgs, json: bool) -> Result<(), Failure> {
-    let (run, verbose) = (&args.run, args.verbose);
-    match args.step {
-        None => print_run(client, run, json, verbose).await,
-        Some(step) => print_step(client, run, &step, args.iteration, json, verbose).await,
-    }
+    let (id, verbose) = (args.run.as_str(), args.verbose);
+    let Some(name) = &args.step else {
+        return print_run(client, id, json, verbose).await;
+    };
+    let path = format!("{}/steps/{}/explain", run_path(id)?, valid_name(name)?);
+    let query = Vec::from_iter(args.iteration.map(|it| ("iteration", it)));
+    let explanation: Explanation = client.get(&path, &query).await?;
+    let failures = match explanation.iterations {
+        Some(_) if !json => failures::of_step(client, id, name, verbose).await,
+        _ => String::new(),
+    };
+    show::print(json, &explanation, |it| {
+        tidy(&step(it), verbose) + &failures
+    })
 }
 
-pub(crate) async fn print_run(
-    client: &Client,
-    id: &str,
-    json: bool,
-    verbose: bool,
-) -> Result<(), Failure> {
+async fn print_run(client: &Client, id: &str, json: bool, verbose: bool) -> Result<(), Failure> {
     let path = run_path(id)?;
     let mut explanation: RunExplanation = client.get(&format!("{path}/explain"), &[]).await?;
     if let Some(changes) = explanation.changes.as_mut().filter(|_| !json && !verbose) {
@@ -60,26 +64,6 @@ pub(crate) async fn print_run(
     show::print(json, &explanation, |it| {
         text(it, error.as_deref(), advice.as_deref(), verbose)
             + causes.strip_prefix('\n').unwrap_or_default()
-    })
-}
-
-pub(crate) async fn print_step(
-    client: &Client,
-    id: &str,
-    name: &str,
-    iteration: Option<String>,
-    json: bool,
-    verbose: bool,
-) -> Result<(), Failure> {
-    let path = format!("{}/steps/{}/explain", run_path(id)?, valid_name(name)?);
-    let query = Vec::from_iter(iteration.map(|it| ("iteration", it)));
-    let explanation: Explanation = client.get(&path, &query).await?;
-    let failures = match explanation.iterations {
-        Some(_) if !json => failures::of_step(client, id, name, verbose).await,
-        _ => String::new(),
-    };
-    show::print(json, &explanation, |it| {
-        tidy(&step(it), verbose) + &failures
     })
 }
 
@@ -117,19 +101,14 @@ fn tidy(text: &str, verbose: bool) -> String {
 }
 
 fn run(explanation: &RunExplanation) -> String {
-    let mut text = Vec::new();
+    let RunExplanation { run, state, .. } = explanation;
+    let (heading, mut text) = (format!("{} {run} {state}", mark(state)), Vec::new());
     if let Some(summary) = &explanation.summary {
-        text.push(format!(
-            "{} {} {}\n{summary}\n",
-            mark(&explanation.state),
-            explanation.run,
-            explanation.state
-        ));
+        text.push(format!("{heading}\n{summary}\n"));
     } else if let Some(changes) = &explanation.changes {
-        let RunExplanation { run, state, .. } = explanation;
-        return format!("{} {run} {state}\n{}", mark(state), changed(changes));
+        return format!("{heading}\n{}", changed(changes));
     } else if explanation.steps.is_empty() {
-        return format!("{} {}: nothing waits\n", explanation.run, explanation.state);
+        return format!("{run} {state}: nothing waits\n");
     }
     text.extend(explanation.steps.iter().map(step));
     if explanation.more > 0 {
@@ -141,7 +120,10 @@ fn run(explanation: &RunExplanation) -> String {
 /// Returns whether Meson has added a setting or an input to a step. See `web/src/parts/internals.ts`.
 pub(super) fn is_internal(name: &str) -> bool {
     let input = name.trim_start_matches("inputs.");
-    name.starts_with("env.MESON_") || matches!(input, "earlier_files" | "earlier_order")
+    matches!(
+        input,
+        "options" | "workdir" | "dynamic" | "earlier_files" | "earlier_order"
+    )
 }
 
 /// Replaces their changes by one line.
@@ -158,12 +140,8 @@ fn changed(changes: &RunChanges) -> String {
     // Without a run that succeeded, it is no news that a step has not run.
     let steps = changes.failed.iter();
     for step in steps.filter(|step| step.runs > 0 || changes.since.is_some()) {
-        let iteration = step.iteration.as_deref().map(|at| format!("[{at}]"));
-        text.push_str(&format!(
-            "  step {}{}: ",
-            step.step,
-            iteration.unwrap_or_default()
-        ));
+        let name = show::step_name(&step.step, step.iteration.as_deref().unwrap_or_default());
+        text.push_str(&format!("  step {name}: "));
         text.push_str(&match (step.runs, &step.last_success) {
             (0, _) => "it did not run in earlier runs".to_owned(),
             (1, None) => "it failed in the last run".to_owned(),

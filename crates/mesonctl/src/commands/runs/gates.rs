@@ -48,17 +48,6 @@ pub(crate) struct Decided {
     note: String,
 }
 
-impl Decided {
-    pub(crate) fn request(&self, verdict: Verdict, choice: Option<String>) -> DecideApproval {
-        DecideApproval {
-            verdict,
-            choice,
-            note: self.note.clone(),
-            iteration: self.iteration.clone(),
-        }
-    }
-}
-
 pub(crate) fn parameter(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
@@ -71,24 +60,20 @@ pub(crate) fn value(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| Value::String(text.to_owned()))
 }
 
-pub(crate) async fn signal(
-    client: &Client,
-    name: &str,
-    values: &[(String, String)],
-    owner: Option<Owner>,
-    json: bool,
-) -> Result<(), Failure> {
-    let values: BTreeMap<String, Value> = values
-        .iter()
-        .map(|(name, text)| (name.clone(), value(text)))
-        .collect();
+/// Reads each value with [`value`].
+pub(crate) fn values(given: &[(String, String)]) -> BTreeMap<String, Value> {
+    let read = given.iter().map(|(name, text)| (name.clone(), value(text)));
+    read.collect()
+}
+
+pub(crate) async fn signal(client: &Client, args: SignalArgs, json: bool) -> Result<(), Failure> {
     let request = SendSignal {
         // A repeated request sends no second signal.
         id: Some(format!("{:032x}", rand::random::<u128>())),
-        values,
-        owner,
+        values: values(&args.values),
+        owner: args.owner,
     };
-    let path = format!("/v1/signals/{}", valid_name(name)?);
+    let path = format!("/v1/signals/{}", valid_name(&args.name)?);
     let sent: SignalSent = client.post(&path, &request).await?;
     show::print(json, &sent, |sent| format!("signal {} is sent", sent.name))
 }
@@ -96,9 +81,16 @@ pub(crate) async fn signal(
 pub(crate) async fn decide(
     client: &Client,
     step: Decided,
-    request: DecideApproval,
+    verdict: Verdict,
+    choice: Option<String>,
     json: bool,
 ) -> Result<(), Failure> {
+    let request = DecideApproval {
+        verdict,
+        choice,
+        note: step.note,
+        iteration: step.iteration,
+    };
     let Decided { run, step, .. } = step;
     let path = format!("{}/steps/{}/decision", run_path(&run)?, valid_name(&step)?);
     let answer: Value = match client.post(&path, &request).await {
@@ -130,8 +122,8 @@ async fn waiting(client: &Client) -> Result<Page<ApprovalView>, Failure> {
 
 pub(crate) async fn list(client: &Client, json: bool) -> Result<(), Failure> {
     let page = waiting(client).await?;
-    show::warn_missing_shards("approvals", &page.missing);
-    show::print(json, &page, |page| table(&page.items))
+    show::print(json, &page, |page| table(&page.items))?;
+    show::require_all_shards("approvals", &page.missing)
 }
 
 fn table(approvals: &[ApprovalView]) -> String {

@@ -1,5 +1,6 @@
 //! Prints the streams of one task in the order in which its executor has received them.
 
+use std::collections::VecDeque;
 use std::io::Write;
 use std::time::Duration;
 
@@ -73,6 +74,8 @@ pub(crate) async fn read(
 pub(crate) struct Printed {
     streams: [Cursor; 2],
     order: Cursor,
+    /// The turns whose bytes are not printed yet, as a stream and an offset.
+    turns: VecDeque<(usize, u64)>,
     /// The stream that the last turn has ended. The later bytes begin with the other one.
     ended: usize,
 }
@@ -86,12 +89,15 @@ impl Printed {
     }
 
     /// Prints the streams up to these sizes. Without `has_order`, stderr comes first.
+    ///
+    /// The streams arrive independently. Unless `is_last`, bytes wait for the earlier ones of the other stream.
     pub(crate) async fn print(
         &mut self,
         client: &Client,
         task: &str,
         sizes: [u64; 2],
         has_order: bool,
+        is_last: bool,
     ) -> Result<(), Failure> {
         let path = |stream: &str| format!("/v1/tasks/{task}/logs/{stream}");
         let mut lines = Vec::new();
@@ -100,21 +106,50 @@ impl Printed {
                 .copy(client, &path(ORDER), u64::MAX, &mut lines)
                 .await?;
         }
-        let turns = lines
-            .split_inclusive(|byte| *byte == b'\n')
-            .filter_map(Turn::from_line);
-        let mut turns: Vec<_> = turns
-            .map(|it| (usize::from(it.is_stderr), it.end))
-            .collect();
-        self.ended = turns.last().map_or(self.ended, |(stream, _)| *stream);
-        turns.extend([(1 - self.ended, u64::MAX), (self.ended, u64::MAX)]);
         let (paths, mut out) = (["stdout", "stderr"].map(path), std::io::stdout());
-        for (stream, end) in turns {
+        for (stream, end) in self.due(&lines, sizes, is_last) {
             self.streams[stream]
-                .copy(client, &paths[stream], end.min(sizes[stream]), &mut out)
+                .copy(client, &paths[stream], end, &mut out)
                 .await?;
         }
         let _ = out.flush();
         Ok(())
+    }
+
+    /// Adds new lines of the order. Returns the streams to print, each with the offset at which it stops.
+    fn due(&mut self, lines: &[u8], sizes: [u64; 2], is_last: bool) -> Vec<(usize, u64)> {
+        let lines = lines.split_inclusive(|byte| *byte == b'\n');
+        let turns = lines.filter_map(Turn::from_line);
+        self.turns
+            .extend(turns.map(|it| (usize::from(it.is_stderr), it.end)));
+        let mut due = Vec::new();
+        while let Some(&(stream, end)) = self.turns.front() {
+            due.push((stream, end.min(sizes[stream])));
+            if end > sizes[stream] && !is_last {
+                return due;
+            }
+            self.ended = stream;
+            self.turns.pop_front();
+        }
+        due.extend([1 - self.ended, self.ended].map(|it| (it, sizes[it])));
+        due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stderr_waits_for_earlier_stdout_that_arrives_later() {
+        let mut printed = Printed::default();
+        assert_eq!(printed.due(b"o23\n", [0, 20], false), [(0, 0)]);
+        assert_eq!(printed.due(b"", [23, 20], false)[..2], [(0, 23), (1, 20)]);
+    }
+
+    #[test]
+    fn last_print_does_not_wait_for_lost_bytes() {
+        let due = Printed::default().due(b"o23\n", [5, 20], true);
+        assert_eq!(due[..2], [(0, 5), (1, 20)]);
     }
 }

@@ -186,8 +186,9 @@ async fn print_with(
                     let streams: Vec<_> = logs.iter().rev().map(|it| it.stream.as_str()).collect();
                     eprintln!("==> {task} {}", streams.join(" and "));
                 }
+                let has_order = *has_order && filter.stream.is_none();
                 printed
-                    .print(client, task, sizes, *has_order && logs.len() > 1)
+                    .print(client, task, sizes, has_order, is_last || missing.is_some())
                     .await?;
             }
             if let Some(missing) = missing.as_ref().filter(|_| is_last) {

@@ -56,8 +56,8 @@ pub(crate) async fn print(client: &Client, args: RunsArgs, json: bool) -> Result
         return args.ranking.print(client, &filter, args.limit, json).await;
     }
     let page = list(client, &filter, args.limit, true).await?;
-    show::warn_missing_shards("runs", &page.missing);
-    show::print(json, &page, show::runs)
+    show::print(json, &page, show::runs)?;
+    show::require_all_shards("runs", &page.missing)
 }
 
 #[derive(clap::Args)]
@@ -137,10 +137,11 @@ pub(crate) async fn retry(client: &Client, args: RetryArgs, json: bool) -> Resul
     };
     if args.dry_run {
         let ask = AskVerdicts {
+            start: None,
             retry,
             new_run: None,
         };
-        return verdicts::print(client, &run, &ask, json).await;
+        return verdicts::show(verdicts::ask(client, &run, &ask).await?, json);
     }
     let path = format!("{}/retry", run_path(&run)?);
     let answer: RunRetried = client.post(&path, &retry).await?;

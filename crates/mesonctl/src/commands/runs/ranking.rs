@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt};
-use meson_protocol::api::{ArtifactView, Page, RunDetail, RunScores, RunSummary, ScoreView};
+use meson_protocol::api::{Page, RunDetail, RunScores, RunSummary, ScoreView};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -80,19 +80,11 @@ impl Row {
         if let Some(value) = self.results.get(name.trim_end_matches(RESULT)) {
             return vec![constant(Some(*value).filter(|it| !it.is_nan()))];
         }
-        match name.rsplit_once('.') {
-            Some((metric, "min")) => self
-                .logged(metric)
-                .iter()
-                .map(|it| constant(it.min))
-                .collect(),
-            Some((metric, "max")) => self
-                .logged(metric)
-                .iter()
-                .map(|it| constant(it.max))
-                .collect(),
-            _ => Vec::new(),
-        }
+        let Some((metric, end @ ("min" | "max"))) = name.rsplit_once('.') else {
+            return Vec::new();
+        };
+        let extreme = |it: &ScoreView| constant(if end == "min" { it.min } else { it.max });
+        self.logged(metric).iter().map(extreme).collect()
     }
 
     async fn read_results(&mut self, client: &Client) -> Result<(), Failure> {
@@ -142,7 +134,6 @@ impl Ranking {
             mut next,
             missing,
         } = runs::list(client, filter, covered, true).await?;
-        show::warn_missing_shards("runs", &missing);
         let rows = futures::stream::iter(items).map(|run| read(client, run));
         let mut items: Vec<Row> = rows.buffered(PARALLEL).try_collect().await?;
         let loops = BTreeSet::from_iter(items.iter().flat_map(|it| &it.figures.omitted));
@@ -167,15 +158,13 @@ impl Ranking {
         }
         let settings = Vec::from_iter(items.iter().map(|it| flat(&it.figures.settings)));
         items.truncate(limit);
-        show::print(
-            json,
-            &Page {
-                items,
-                next,
-                missing,
-            },
-            |page| self.table(&page.items, &settings),
-        )
+        let page = Page {
+            items,
+            next,
+            missing,
+        };
+        show::print(json, &page, |page| self.table(&page.items, &settings))?;
+        show::require_all_shards("runs", &page.missing)
     }
 
     /// Puts the best run first. Runs without a finite value are last.
@@ -252,7 +241,7 @@ impl Ranking {
                     .named(name)
                     .pop()
                     .map(|it| if is_best { self.best(&it) } else { it.last });
-                Cell::new(value.map(number).unwrap_or_default())
+                Cell::new(value.map(values::metric).unwrap_or_default())
             };
             let mut cells = vec![
                 Cell::new(&row.run.id),
@@ -398,42 +387,21 @@ fn names(rows: &[Row]) -> BTreeSet<String> {
         .collect()
 }
 
-fn number(value: Option<f64>) -> String {
-    value.map_or_else(|| "NaN".to_owned(), values::digits)
-}
-
 /// Returns lines with the settings and the scores of the run that has produced a version. Empty: the run cannot be read.
-pub(crate) async fn of_version(
-    client: &Client,
-    ArtifactView { run, task, .. }: &ArtifactView,
-) -> String {
-    let found: Option<RunScores> = client
-        .try_get(
-            &format!("/v1/runs/{run}/scores?task={task}"),
-            client.timeout(),
-        )
-        .await;
-    let RunScores {
-        settings, scores, ..
-    } = found.unwrap_or_default();
+pub(crate) fn of_version(settings: &BTreeMap<String, Value>, scores: &[ScoreView]) -> String {
     let mut text = String::new();
     if !settings.is_empty() {
         text += &format!(
             "\n  parameters: {}",
-            values::outputs(&flat(&settings), false)
+            values::outputs(&flat(settings), false)
         );
     }
     if !scores.is_empty() {
         let mut table = show::table(&["STEP", "METRIC", "LAST", "LOWEST", "HIGHEST"]).named_by(2);
-        table.add_rows(scores.into_iter().map(|it| {
-            [
-                it.step,
-                it.name,
-                number(it.last),
-                number(it.min),
-                number(it.max),
-            ]
-        }));
+        for it in scores {
+            let [last, min, max] = [it.last, it.min, it.max].map(values::metric);
+            table.add_row([it.step.clone(), it.name.clone(), last, min, max]);
+        }
         text += &format!("\n\n{table}");
     }
     text

@@ -88,6 +88,11 @@ pub(crate) fn text(detail: &RunDetail, loops: &Loops, verbose: bool) -> String {
         } = detail;
         lines.push(format!("  shard {shard}, coordinator {coordinator}"));
     }
+    lines.extend(
+        run.scheduled_at
+            .iter()
+            .map(|_| format!("  for {}", run.time)),
+    );
     // Empty if a run was cancelled without a reason.
     let error = run.error.as_deref().filter(|error| !error.is_empty());
     let error = error.map(|error| errors::line(error, verbose));
@@ -240,12 +245,10 @@ fn iterations(
 }
 
 fn attempt(live: &LiveAttempt) -> String {
-    let iteration = live.iteration.as_ref().map(|at| format!("[{at}]"));
+    let name = show::step_name(&live.step, live.iteration.as_deref().unwrap_or_default());
     let parts = [
         Some(format!(
-            "▸ {}{} attempt {} {}",
-            live.step,
-            iteration.unwrap_or_default(),
+            "▸ {name} attempt {} {}",
             live.attempt,
             state_text(&live.state, live.retry_at.as_deref())
         )),
@@ -317,7 +320,7 @@ mod tests {
         });
         detail.run.steps.push(callee);
         let function = &mut detail.run.steps[0];
-        function.kind = "dynamic".to_owned();
+        function.program = meson_core::definition::Program::Dynamic;
         function.state = "waiting".to_owned();
         function.attempts = 1;
         let text = text(&detail, &Loops::default(), false);

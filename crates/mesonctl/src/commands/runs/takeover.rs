@@ -3,44 +3,36 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meson_core::run::RunCode;
+use meson_core::ids::RunId;
 use meson_core::run::view::RunView;
-use meson_core::text::without_middle;
-use meson_protocol::api::{RunDetail, SubmitRun};
-use serde_json::Value;
+use meson_protocol::api::RunDetail;
 use tokio::time::{Instant, sleep};
 
 use super::run_names::{Purpose, resolve_in};
 use crate::api::client::Client;
 use crate::failure::Failure;
-use crate::output::values;
 
 /// A submission waits this long for the first step that has to run.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct FromArgs {
-    /// Take over the results of unchanged steps from this ended run, and the checkpoints of unfinished ones. `last` is your
-    /// newest run of this workflow, and preferably of the same script.
-    #[arg(
-        long,
-        visible_alias = "from-run",
-        value_name = "RUN",
-        conflicts_with = "force"
-    )]
+    /// Repeat this run with its time and its given parameters. Take over the results of unchanged steps, and the
+    /// checkpoints of unfinished ones. `last` is your newest run of this workflow, and preferably of the same script.
+    #[arg(long, visible_alias = "from-run", value_name = "RUN")]
     pub(crate) from: Option<String>,
     /// With --from: take a checkpoint even if the inputs of its step have changed, as for more epochs. A script without a
     /// checkpoint gets its kept files.
     #[arg(long, requires = "from")]
-    keep_checkpoints: bool,
+    pub(crate) keep_checkpoints: bool,
     /// With --from: run this step again, and the steps after it. Can be repeated.
     #[arg(long, value_name = "STEP", requires = "from")]
-    repeat: Vec<String>,
+    pub(crate) repeat: Vec<String>,
     /// With --from: take the result or the checkpoint of this step in spite of changes. Can be repeated.
     #[arg(long, value_name = "STEP", requires = "from")]
-    reuse: Vec<String>,
+    pub(crate) reuse: Vec<String>,
     /// With --from: list what the run would reuse and repeat, with the reasons, and do not start it.
-    #[arg(long, requires = "from")]
+    #[arg(long, requires = "from", conflicts_with = "force")]
     pub(crate) dry_run: bool,
     /// The word that identifies the script of a command.
     #[arg(skip)]
@@ -48,53 +40,39 @@ pub(crate) struct FromArgs {
 }
 
 impl FromArgs {
-    /// Adds the earlier run to a request, and the digests that a later run compares. Earlier releases refuse both.
-    pub(crate) async fn add_to(
+    /// Returns the id of the earlier run. `last` is that of this workflow, if one is named.
+    pub(crate) async fn resolve(
         &self,
         client: &Client,
-        request: &mut SubmitRun,
-        code: RunCode,
-    ) -> Result<(), Failure> {
-        request.code = code;
-        let from = match &self.from {
-            Some(name) => Some(
-                resolve_in(
-                    client,
-                    name,
-                    Some(&request.definition.name),
-                    self.script.as_deref(),
-                    Purpose::Change,
-                )
-                .await?,
-            ),
-            None => None,
+        workflow: Option<&str>,
+    ) -> Result<Option<RunId>, Failure> {
+        let Some(name) = &self.from else {
+            return Ok(None);
         };
-        let from = from.as_deref().map(str::parse).transpose();
-        request.from = from.map_err(|error| {
+        let id = resolve_in(
+            client,
+            name,
+            workflow,
+            self.script.as_deref(),
+            Purpose::Change,
+        )
+        .await?;
+        id.parse().map(Some).map_err(|error| {
             Failure::input(format!(
                 "cannot use --from: {error}; `mesonctl runs` lists the ids"
             ))
-        })?;
-        request.keep_checkpoints = self.keep_checkpoints;
-        (request.repeat, request.reuse) = (self.repeat.clone(), self.reuse.clone());
-        Ok(())
+        })
     }
 }
 
 /// Prints the decisions of a new run, up to the first step that has to run.
-pub(crate) async fn print_start(
-    client: &Client,
-    run: &str,
-    request: &SubmitRun,
-    printed: &mut Printed,
-) {
+pub(crate) async fn print_start(client: &Client, run: &str, printed: &mut Printed) {
     let (path, start) = (format!("/v1/runs/{run}"), Instant::now());
     while let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
         let has_task =
             !detail.taken_over.is_empty() && detail.live.iter().any(|it| it.host.is_some());
         if has_task || detail.run.finished_at.is_some() || start.elapsed() >= PATIENCE {
-            printed.print_new(&decisions(&detail));
-            return note_defaults(client, &detail, request).await;
+            return printed.print_new(&decisions(&detail));
         }
         sleep(Duration::from_millis(50)).await;
     }
@@ -121,27 +99,6 @@ impl Printed {
     }
 }
 
-/// Names the parameters that differ from those of the earlier run, although the request has no value for them.
-async fn note_defaults(client: &Client, detail: &RunDetail, request: &SubmitRun) {
-    let Some(from) = &request.from else { return };
-    let path = format!("/v1/runs/{from}");
-    let earlier = client.try_get::<RunDetail>(&path, PATIENCE).await;
-    for (name, old) in earlier.iter().flat_map(|it| it.run.params.iter()) {
-        if request.params.get(name).is_none_or(Value::is_null)
-            && detail.run.params.get(name).is_some_and(|it| it != old)
-        {
-            // The text of a file or of a Python object is no value for `--param`.
-            let had = match old.is_object() || old.is_array() {
-                true => "another value".to_owned(),
-                false => format!("{name}={}", without_middle(&values::text(old, true), 200)),
-            };
-            eprintln!(
-                "note: {name} has its default, and run {from} had {had}; to keep it, pass it as you did then"
-            );
-        }
-    }
-}
-
 /// Returns how to continue a run that has failed without any attempt, as after a refused start.
 pub(crate) fn advice_for_refusal(run: &RunView) -> Option<String> {
     let has_begun = run
@@ -160,7 +117,7 @@ pub(crate) fn text(detail: &RunDetail) -> String {
     } else if detail.run.state == "failed" {
         parts.push(format!(
             "to continue with corrected code: {}",
-            command(&detail.run.id)
+            command(&detail.run)
         ));
     }
     parts.retain(|it| !it.is_empty());
@@ -176,16 +133,25 @@ pub(crate) async fn note_retry(client: &Client, run: &str) {
     if let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
         Printed::default().print_new(&decisions(&detail));
         // Only a command in place has this tag, and it runs the present code.
-        if detail.run.tags.contains_key("code_digest") {
-            return;
+        if !detail.run.tags.contains_key("code_digest") {
+            eprintln!(
+                "a retry runs the old code; to use changed code: {}",
+                command(&detail.run)
+            );
         }
     }
-    eprintln!(
-        "a retry runs the old code; to use changed code: {}",
-        command(run)
-    );
 }
 
-fn command(run: &str) -> String {
-    format!("repeat your `mesonctl run` with `--from {run}`")
+fn command(
+    RunView {
+        id,
+        workflow,
+        version,
+        ..
+    }: &RunView,
+) -> String {
+    match version {
+        Some(_) => format!("deploy it, and use `mesonctl run {workflow} --from {id}`"),
+        None => format!("repeat your `mesonctl run` with `--from {id}`"),
+    }
 }

@@ -10,7 +10,7 @@ use crate::api::paths::segment;
 use crate::commands::runs::results::flat;
 use crate::failure::Failure;
 use crate::output::show;
-use crate::output::values::{digits, outputs};
+use crate::output::values::{metric, outputs};
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 const TITLES: [&str; 7] = [
@@ -35,12 +35,8 @@ pub(crate) struct CostArgs {
     pub(crate) run: String,
 }
 
-pub(crate) async fn metrics(
-    client: &Client,
-    run: &str,
-    step: Option<String>,
-    json: bool,
-) -> Result<(), Failure> {
+pub(crate) async fn metrics(client: &Client, args: MetricsArgs, json: bool) -> Result<(), Failure> {
+    let (run, step) = (&args.run, args.step);
     let path = format!("/v1/runs/{}", segment(run)?);
     // The curves of an unknown run are empty.
     let detail: RunDetail = client.get(&path, &[]).await?;
@@ -147,19 +143,14 @@ fn curve(curve: &CurveView, scale: &[f64]) -> [String; TITLES.len()] {
     let parts = curve
         .values
         .chunks(curve.values.len().div_ceil(WIDTH).max(1));
-    let number = |value: Option<f64>| value.map_or_else(|| "NaN".to_owned(), digits);
-    let step = match curve.iteration.as_str() {
-        "" => curve.step.clone(),
-        iteration => format!("{}[{iteration}]", curve.step),
-    };
     let name = curve.name.replace(char::is_control, " ");
     [
-        step,
+        show::step_name(&curve.step, &curve.iteration),
         name,
         parts.filter_map(bar).collect(),
-        number(curve.last),
-        number(extreme(&curve.values, f64::min)),
-        number(extreme(&curve.values, f64::max)),
+        metric(curve.last),
+        metric(extreme(&curve.values, f64::min)),
+        metric(extreme(&curve.values, f64::max)),
         match curve.not_finite {
             0 => String::new(),
             count => count.to_string(),

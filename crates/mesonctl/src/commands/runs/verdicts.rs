@@ -8,14 +8,16 @@ use crate::api::paths::run_path;
 use crate::failure::Failure;
 use crate::output::show;
 
-pub(crate) async fn print(
+pub(crate) async fn ask(
     client: &Client,
     run: &str,
     ask: &AskVerdicts,
-    json: bool,
-) -> Result<(), Failure> {
+) -> Result<Verdicts, Failure> {
     let path = format!("{}/verdicts", run_path(run)?);
-    let verdicts: Verdicts = client.post(&path, ask).await?;
+    client.post(&path, ask).await
+}
+
+pub(crate) fn show(verdicts: Verdicts, json: bool) -> Result<(), Failure> {
     show::print(json, &verdicts, |all| {
         let warnings = all.warnings.iter().map(|it| format!("warning: {it}"));
         let lines = all.steps.iter().map(line).chain(warnings);

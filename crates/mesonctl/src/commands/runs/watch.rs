@@ -42,7 +42,7 @@ pub(crate) async fn follow(
     let path = run_path(run)?;
     // The prints of steps are optional, so a failed object store must not delay the end.
     let patient = client.waiting_for(run);
-    let screen = Screen::new(json);
+    let mut screen = Screen::new(json);
     // The client allows each coordinator at least this part of its time limit.
     let wait = POLL_SECONDS.min(client.timeout().as_secs() / 4);
     let mut after = 0;
@@ -80,12 +80,12 @@ enum Screen {
     Bars {
         all: MultiProgress,
         whole: ProgressBar,
-        lines: std::cell::RefCell<BTreeMap<String, ProgressBar>>,
+        lines: BTreeMap<String, ProgressBar>,
     },
     /// Without a terminal: a line for each change of a step.
     Lines {
         /// The last line of each step, by name.
-        last: std::cell::RefCell<BTreeMap<String, String>>,
+        last: BTreeMap<String, String>,
     },
     /// With `--json`: only the final state is printed.
     Silent,
@@ -98,7 +98,7 @@ impl Screen {
         }
         if !std::io::stderr().is_terminal() {
             return Self::Lines {
-                last: std::cell::RefCell::default(),
+                last: BTreeMap::new(),
             };
         }
         let all = MultiProgress::new();
@@ -111,7 +111,7 @@ impl Screen {
         Self::Bars {
             all,
             whole,
-            lines: std::cell::RefCell::default(),
+            lines: BTreeMap::new(),
         }
     }
 
@@ -125,11 +125,10 @@ impl Screen {
         }
     }
 
-    fn draw(&self, detail: &RunDetail, activity: &Activity) {
+    fn draw(&mut self, detail: &RunDetail, activity: &Activity) {
         match self {
             Self::Silent => {}
             Self::Lines { last } => {
-                let mut last = last.borrow_mut();
                 for step in &detail.run.steps {
                     let text = show::step_line(step);
                     if last.get(&step.name) != Some(&text) {
@@ -156,16 +155,11 @@ impl Screen {
                 whole.set_position(done as u64);
                 let pause = show::pause(&detail.run);
                 whole.set_message(plain::line(pause.as_ref().unwrap_or(&detail.run.state)));
-                let mut lines = lines.borrow_mut();
                 let mut wanted = BTreeMap::new();
                 let mut attempts: Vec<_> = detail.live.iter().collect();
                 attempts.sort_by_key(|live| status::is_queued_iteration(live));
                 for live in attempts.into_iter().take(MAX_LINES) {
-                    let iteration = live
-                        .iteration
-                        .as_deref()
-                        .map(|at| format!("[{at}]"))
-                        .unwrap_or_default();
+                    let iteration = live.iteration.as_deref().unwrap_or_default();
                     let percent = live
                         .percent
                         .map(|percent| format!(" {percent}%"))
@@ -175,7 +169,7 @@ impl Screen {
                         .as_deref()
                         .map(|host| format!(" on {host}"))
                         .unwrap_or_default();
-                    let key = format!("{}{iteration}", live.step);
+                    let key = show::step_name(&live.step, iteration);
                     let text = format!(
                         "  {} {key} {}{place}{percent} {}",
                         show::mark(&live.state),
@@ -185,14 +179,10 @@ impl Screen {
                     let text = format!("{}  {}", text.trim_end(), activity.status(&key));
                     wanted.insert(key, text);
                 }
-                lines.retain(|key, bar| {
-                    let keep = wanted.contains_key(key);
-                    if !keep {
-                        bar.finish_and_clear();
-                        all.remove(bar);
-                    }
-                    keep
-                });
+                for (_, bar) in lines.extract_if(.., |key, _| !wanted.contains_key(key)) {
+                    bar.finish_and_clear();
+                    all.remove(&bar);
+                }
                 for (key, text) in wanted {
                     let bar = lines.entry(key).or_insert_with(|| {
                         let bar = all.add(ProgressBar::new_spinner());

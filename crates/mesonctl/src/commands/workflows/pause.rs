@@ -39,19 +39,12 @@ pub(crate) struct PauseTarget {
     pub(crate) workflow: Option<String>,
 }
 
-pub(crate) async fn pause(
-    client: &Client,
-    target: PauseTarget,
-    note: String,
-    json: bool,
-) -> Result<(), Failure> {
-    let run = match target {
-        PauseTarget {
-            workflow: Some(workflow),
-            ..
-        } => return registry::pause(client, &workflow, note, json).await,
-        PauseTarget { run, .. } => run.unwrap_or_default(),
-    };
+pub(crate) async fn pause(client: &Client, args: PauseArgs, json: bool) -> Result<(), Failure> {
+    let PauseArgs { target, note } = args;
+    if let Some(workflow) = target.workflow {
+        return registry::pause(client, &workflow, note, json).await;
+    }
+    let run = target.run.unwrap_or_default();
     let path = format!("{}/pause", run_path(&run)?);
     let response: Value = client.post(&path, &PauseRun { note }).await?;
     show::print(json, &response, |_| {
@@ -64,25 +57,17 @@ pub(crate) async fn resume(
     target: PauseTarget,
     json: bool,
 ) -> Result<(), Failure> {
-    let run = match target {
-        PauseTarget {
-            workflow: Some(workflow),
-            ..
-        } => return registry::resume(client, &workflow, json).await,
-        PauseTarget { run, .. } => run.unwrap_or_default(),
-    };
+    if let Some(workflow) = target.workflow {
+        return registry::resume(client, &workflow, json).await;
+    }
+    let run = target.run.unwrap_or_default();
     let path = format!("{}/resume", run_path(&run)?);
     let response: Value = client.post(&path, &json!({})).await?;
     show::print(json, &response, |_| format!("run {run} continues"))
 }
 
-pub(crate) async fn skip(
-    client: &Client,
-    run: &str,
-    step: &str,
-    iteration: Option<String>,
-    json: bool,
-) -> Result<(), Failure> {
+pub(crate) async fn skip(client: &Client, args: SkipArgs, json: bool) -> Result<(), Failure> {
+    let (run, step, iteration) = (&args.run, &args.step, args.iteration);
     let path = format!("{}/steps/{}/skip", run_path(run)?, valid_name(step)?);
     let response: Value = client.post(&path, &SkipStep { iteration }).await?;
     show::print(json, &response, |_| {

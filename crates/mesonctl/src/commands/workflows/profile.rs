@@ -93,58 +93,44 @@ pub(crate) fn table(profile: &WorkflowProfile) -> String {
     ]);
     let mut reasons = String::new();
     for step in &profile.steps {
-        let row = |resource: &str, requested: String, used: [String; 3], suggested: String| {
-            let [p50, p95, max] = used;
-            [
-                String::new(),
-                String::new(),
-                resource.to_owned(),
-                requested,
-                p50,
-                p95,
-                max,
-                suggested,
-            ]
-        };
         let suggested =
             |of: fn(&Amounts) -> String| step.suggested.as_ref().map_or_else(|| "-".to_owned(), of);
         let out_of_memory = match step.out_of_memory {
             0 => String::new(),
             n => format!(", {n} out of memory"),
         };
-        let mut first = row(
+        // Only the first row of a step has its name.
+        let mut head = [
+            step.step.clone(),
+            format!("{}{out_of_memory}", step.attempts),
+        ];
+        let mut add = |resource: &str, requested: &str, used: [String; 3], suggested: &str| {
+            let ([name, attempts], [p50, p95, max]) = (std::mem::take(&mut head), used);
+            let row: [&str; 8] = [
+                &name, &attempts, resource, requested, &p50, &p95, &max, suggested,
+            ];
+            table.add_row(row);
+        };
+        add(
             "memory",
-            memory(step.requested.mem_bytes),
+            &memory(step.requested.mem_bytes),
             each(step, &step.memory_bytes, memory),
-            suggested(|amounts| memory(amounts.mem_bytes)),
+            &suggested(|amounts| memory(amounts.mem_bytes)),
         );
-        first[0].clone_from(&step.step);
-        first[1] = format!("{}{out_of_memory}", step.attempts);
-        table.add_row(first);
-        table.add_row(row(
+        add(
             "cpus",
-            step.requested.cpus.to_string(),
+            &step.requested.cpus.to_string(),
             each(step, &step.cpu_millis, |millis| {
                 format!("{:.2}", millis as f64 / 1000.0)
             }),
-            suggested(|amounts| amounts.cpus.to_string()),
-        ));
-        if let Some((busy, used)) = step
-            .gpu_busy_percent
-            .as_ref()
-            .zip(step.gpu_memory_bytes.as_ref())
-        {
+            &suggested(|amounts| amounts.cpus.to_string()),
+        );
+        if let (Some(busy), Some(used)) = (&step.gpu_busy_percent, &step.gpu_memory_bytes) {
             let busy = each(step, busy, |percent| format!("{percent}%"));
-            table.add_row(row("gpu", String::new(), busy, String::new()));
-            let used = each(step, used, memory);
-            table.add_row(row("gpu memory", String::new(), used, String::new()));
+            add("gpu", "", busy, "");
+            add("gpu memory", "", each(step, used, memory), "");
         }
-        table.add_row(row(
-            "time",
-            String::new(),
-            each(step, &step.duration_ms, seconds),
-            String::new(),
-        ));
+        add("time", "", each(step, &step.duration_ms, seconds), "");
         reasons.push_str(&format!("\n{}: {}", step.step, step.why));
     }
     format!("{table}\n{}", terminal::wrap(&reasons))

@@ -1,29 +1,23 @@
-//! Registered workflows: deploy, list, compare versions, schedules and backfills.
+//! Registered workflows: deploy, list, compare versions, and schedules.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use meson_core::definition::Definition;
 use meson_protocol::api::{
-    BackfillStarted, DeployWorkflow, PauseWorkflow, ScheduleTimes, StartBackfill, VersionDetail,
-    VersionView, WorkflowDeployed, WorkflowView,
+    PauseWorkflow, ScheduleTimes, VersionDetail, VersionView, WorkflowDeployed, WorkflowView,
 };
-use meson_protocol::shell::Receiver;
 use serde_json::{Value, json};
 
 use crate::api::client::Client;
 use crate::api::paths::workflow_path;
-use crate::api::transfers::place_of;
 use crate::commands::code_diff::{self, Files};
 use crate::commands::workflows::compile::{Workflow, compile, warn};
-use crate::commands::workflows::shell::Shell;
 use crate::failure::Failure;
 use crate::output::show;
 use crate::output::table::Cell;
 
 /// Workflows per request.
 const PAGE: usize = 200;
-/// The number of first and last times that `backfill` prints.
-const SHOWN_TIMES: usize = 10;
 
 #[derive(clap::Args)]
 pub(crate) struct DeployArgs {
@@ -90,53 +84,14 @@ pub(crate) enum ScheduleCommand {
     },
 }
 
-#[derive(clap::Args)]
-pub(crate) struct BackfillArgs {
-    /// Workflow name.
-    pub(crate) name: String,
-    /// First time, like `2026-12-01` or `2026-12-01T06:00:00Z`. A date is a day in the time zone of the schedule.
-    #[arg(
-        long,
-        visible_alias = "from-time",
-        value_name = "TIME",
-        required_unless_present = "stop",
-        requires = "to"
-    )]
-    pub(crate) from: Option<String>,
-    /// Last time. A date includes the whole day.
-    #[arg(
-        long,
-        value_name = "TIME",
-        required_unless_present = "stop",
-        requires = "from"
-    )]
-    pub(crate) to: Option<String>,
-    /// Maximum number of runs at the same time.
-    #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub(crate) max_parallel: u32,
-    /// Start no more runs of the workflow's backfills.
-    #[arg(long, conflicts_with_all = ["from", "to"])]
-    pub(crate) stop: bool,
-}
-
 /// Prints one line, or with `json` the response of the server.
 fn confirm(json: bool, response: &Value, line: String) -> Result<(), Failure> {
     show::print(json, response, |_| line)
 }
 
-pub(crate) async fn deploy(
-    client: &Client,
-    file: &Path,
-    note: String,
-    json: bool,
-) -> Result<(), Failure> {
-    register(
-        client,
-        compile(client, file, None, false).await?,
-        note,
-        json,
-    )
-    .await
+pub(crate) async fn deploy(client: &Client, args: DeployArgs, json: bool) -> Result<(), Failure> {
+    let compiled = compile(client, &args.file, None).await?;
+    register(client, compiled, args.note, json).await
 }
 
 pub(crate) async fn register(
@@ -146,20 +101,8 @@ pub(crate) async fn register(
     json: bool,
 ) -> Result<(), Failure> {
     warn(&compiled.warnings);
-    let path = workflow_path(&compiled.definition.name)?;
-    let shell = Shell::of(client, compiled.variables.clone()).await?;
-    shell.give_to_all(&compiled.definition)?;
-    let mut place = place_of(&compiled.definition);
-    place.push(("workflow", compiled.definition.name.clone()));
-    let bundle = compiled.upload(client, &place).await?.bundle;
-    let request = DeployWorkflow {
-        definition: compiled.definition,
-        bundle,
-        note,
-    };
-    let deployed: WorkflowDeployed = client.put_json(&path, &request).await?;
-    shell.give(Receiver::Deployment(&deployed.workflow))?;
-    for warning in deployed.warnings.iter().chain(&compiled.frozen) {
+    let (deployed, frozen) = compiled.deploy(client, note).await?;
+    for warning in deployed.warnings.iter().chain(&frozen) {
         eprintln!("warning: {warning}");
     }
     show::print(json, &deployed, |deployed| {
@@ -304,16 +247,26 @@ fn details(workflow: &WorkflowView) -> String {
     }
     for backfill in &workflow.backfills {
         let text = format!(
-            "{} to {}: {} of {} started, {} running",
-            backfill.from, backfill.to, backfill.started, backfill.total, backfill.running
+            "{}: {} to {}, {} of {} started, {} running",
+            backfill.id,
+            backfill.from,
+            backfill.to,
+            backfill.started,
+            backfill.total,
+            backfill.running
         );
         add("backfill", &text);
     }
     add("remark", &remark(workflow));
     for run in &workflow.recent {
         let mark = show::mark(&run.state);
+        let time = run
+            .time
+            .as_ref()
+            .map(|it| format!(", for {it}"))
+            .unwrap_or_default();
         lines.push(format!(
-            "  {mark} {} {} {}",
+            "  {mark} {} {} {}{time}",
             run.id, run.state, run.created_at
         ));
     }
@@ -439,45 +392,4 @@ pub(crate) async fn resume(client: &Client, name: &str, json: bool) -> Result<()
         &response,
         format!("workflow {name} starts runs again"),
     )
-}
-
-pub(crate) async fn backfill(
-    client: &Client,
-    backfill: BackfillArgs,
-    json: bool,
-) -> Result<(), Failure> {
-    let BackfillArgs {
-        name,
-        from,
-        to,
-        max_parallel,
-        stop,
-    } = backfill;
-    let path = format!("{}/backfills", workflow_path(&name)?);
-    let (Some(from), Some(to)) = (from, to) else {
-        debug_assert!(stop, "clap requires --from and --to without --stop");
-        let response = client.delete(&path).await?;
-        return confirm(
-            json,
-            &response,
-            format!("the backfills of {name} are stopped"),
-        );
-    };
-    let request = StartBackfill {
-        from,
-        to,
-        max_parallel,
-    };
-    let started: BackfillStarted = client.post(&path, &request).await?;
-    show::print(json, &started, |started| {
-        let mut lines = started.times.clone();
-        if lines.len() > SHOWN_TIMES + 1 {
-            let (first, more) = (SHOWN_TIMES / 2, lines.len() - SHOWN_TIMES);
-            lines.splice(first..first + more, [format!("… {more} more times")]);
-        }
-        lines.push(format!(
-            "the backfill has started; see `mesonctl workflow show {name}`"
-        ));
-        lines.join("\n")
-    })
 }

@@ -1,11 +1,13 @@
-//! `mesonctl run -- COMMAND`: runs a command in the current folder, or in a copy. `meson._scripts.command` builds its workflow.
+//! `mesonctl run -- COMMAND`: runs a command in the current folder, or in a copy. `meson._entry.command` builds its workflow.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
 use meson_core::definition::KEPT_FILES;
 use meson_protocol::api::{RunDetail, VersionView};
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::api::client::Client;
@@ -14,7 +16,6 @@ use crate::commands::runs::logs::{self, LogFilter};
 use crate::commands::runs::takeover::{Printed, decisions};
 use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Arguments;
-use crate::commands::workflows::compile::python;
 use crate::commands::workflows::registry;
 use crate::commands::workflows::script_args::ScriptArgs;
 use crate::commands::workflows::workflow::{self, SubmitOptions};
@@ -23,6 +24,16 @@ use crate::output::errors;
 
 /// After this time, a run has usually decided what it takes over.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// What Python has found out about a command.
+#[derive(Deserialize)]
+struct Facts {
+    tags: BTreeMap<String, String>,
+    /// The paths that are not sent, because git ignores them, or because they are private.
+    ignored: Vec<String>,
+    /// The word that identifies its script.
+    script: String,
+}
 
 /// Returns the workflow in `mesonctl run -- train.star`: a single word that names a workflow, or is not a program.
 pub(crate) async fn as_workflow(
@@ -97,26 +108,22 @@ pub(crate) async fn run(
         ));
     }
     let is_for_one_run = options.force
+        || options.at.is_some()
         || options.key.is_some()
         || options.from.from.is_some()
         || !options.tags.is_empty()
         || !options.pause_before.is_empty();
     if args.schedule.is_some() && is_for_one_run {
         return Err(Failure::input(
-            "cannot use --from, --force, --key, --tag or --pause-before with --schedule: it starts no run; remove them",
+            "cannot use --at, --from, --force, --key, --tag or --pause-before with --schedule: it starts no run; remove them",
         ));
     }
-    let (mut answer, folder) = python::ask(&json!({ "script": args, "has_key": options.key.is_some() }))?.ok_or_else(|| {
-        Failure::input("cannot pack the project: there is no python3, version 3.9 or later, in the PATH; install it")
-    })?;
-    for (name, value) in std::mem::take(&mut answer.tags) {
-        options.tags.entry(name).or_insert(value);
-    }
-    let ignored = std::mem::take(&mut answer.ignored);
-    options.from.script = answer.script.take();
-    let compiled = compile::validated(compile::packed((answer, folder)))?;
+    let (compiled, mut facts): (_, Facts) =
+        compile::from_python(&json!({ "script": args }), "pack the project", "install it")?;
+    options.from.script = Some(facts.script);
+    let compiled = compile::validated(compiled)?;
     if args.schedule.is_some() {
-        let note = options.tags.remove("command").unwrap_or_default();
+        let note = facts.tags.remove("command").unwrap_or_default();
         let name = compiled.definition.name.clone();
         let replaced = deployed_note(client, &name).await?.filter(|it| *it != note);
         registry::register(client, compiled, note, options.json).await?;
@@ -128,7 +135,9 @@ pub(crate) async fn run(
         }
         return Ok(());
     }
-    let arguments = Arguments::read(&[], &[], &compiled.params, None).await?;
+    // The last tag with a name counts, so those of the user come last.
+    options.tags = facts.tags.into_iter().chain(options.tags).collect();
+    let arguments = Arguments::default();
     let mut printed = Printed::default();
     let accepted = workflow::send(client, compiled, arguments, &options, &mut printed).await?;
     let Some(accepted) = accepted else {
@@ -140,7 +149,7 @@ pub(crate) async fn run(
     }
     let id = accepted.id.as_str();
     eprintln!("run {id}: {}", client.page(id));
-    Box::pin(follow(client, id, &ignored, printed)).await?;
+    Box::pin(follow(client, id, &facts.ignored, printed)).await?;
     if let Some(alias) = &args.promote {
         eprintln!("{alias} names these files");
     }

@@ -1,4 +1,4 @@
-//! The arguments of `mesonctl run -- COMMAND`, which `meson._scripts.command` reads as JSON.
+//! The arguments of `mesonctl run -- COMMAND`, which `meson._entry.command` reads as JSON.
 
 use clap::Args;
 use serde::Serialize;

@@ -14,19 +14,16 @@ use crate::failure::Failure;
 pub(crate) struct Shell {
     /// `None`: the coordinator is not `mesond dev`.
     folder: Option<PathBuf>,
-    variables: BTreeMap<String, String>,
+    pub(crate) variables: BTreeMap<String, String>,
 }
 
 impl Shell {
-    /// Also finds the coordinator that answers, which then gets all uploads. `imported` replaces the variables of this process.
-    pub(crate) async fn of(
-        client: &Client,
-        imported: Option<BTreeMap<String, String>>,
-    ) -> Result<Self, Failure> {
+    /// Also finds the coordinator that answers, which then gets all uploads.
+    pub(crate) async fn of(client: &Client) -> Result<Self, Failure> {
         let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
         let own = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        let mut variables = imported.unwrap_or_else(|| own.collect());
+        let mut variables = BTreeMap::from_iter(own);
         variables.retain(|name, _| shell::is_passed(name));
         let folder = cluster.shells.map(PathBuf::from);
         Ok(Self { folder, variables })

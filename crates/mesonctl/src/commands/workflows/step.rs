@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::api::client::Client;
 use crate::api::paths::run_path;
-use crate::commands::runs::gates::{parameter, value};
+use crate::commands::runs::gates::{self, parameter, value};
 use crate::commands::runs::logs::{self, LogFilter};
 use crate::commands::runs::results::iterations;
 use crate::commands::runs::run_names;
@@ -51,10 +51,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     } = args;
     let (mut compiled, arguments) = workflow::prepare(client, &file, &params.params, false).await?;
     compile::warn(&compiled.warnings);
-    let mut values: BTreeMap<String, Value> = set
-        .iter()
-        .map(|(name, text)| (name.clone(), value(text)))
-        .collect();
+    let mut values = gates::values(&set);
     let refuse = |error: alone::AloneError| Failure::input(error.to_string());
     let needs = alone::needs(&compiled.definition, &step).map_err(refuse)?;
     if let Some(run) = from {

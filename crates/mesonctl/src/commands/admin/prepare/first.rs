@@ -84,8 +84,8 @@ fn by_region<'a>(
     }
 }
 
-/// Returns the timers and the groups of shards, as in `three-regions.toml`.
-fn regions(hosts: &[Listed]) -> String {
+/// Returns the timers and the groups of shards, as in `three-regions.toml`. The broker of a pool needs a group in its region.
+fn regions(hosts: &[Listed], pools: &[(&str, &str)]) -> String {
     let mut nodes = BTreeMap::<&str, Vec<u64>>::new();
     for (node, host) in (1..).zip(hosts) {
         nodes.entry(&host.region).or_default().push(node);
@@ -104,8 +104,13 @@ replication = \"global\"
 shards = 6
 "
     .to_owned();
-    for (region, own) in nodes.iter().filter(|(_, it)| it.len() > 1) {
+    for (region, own) in &nodes {
         let home = format!("\n[[cluster.group]]\nhome = {}\n", quoted(region));
+        let global = format!("{home}replication = \"global\"\nshards = 2\n");
+        if own.len() == 1 {
+            text.extend(pools.iter().any(|it| it.0 == *region).then_some(global));
+            continue;
+        }
         // With two nodes, a region has no majority if one fails. A node that is alone in its region has the least work.
         let others = nodes
             .iter()
@@ -117,7 +122,7 @@ shards = 6
             "{home}replication = \"regional\"\n{}shards = 4\n",
             witness.unwrap_or_default()
         );
-        text += &format!("{home}replication = \"global\"\nshards = 2\n");
+        text += &global;
     }
     text
 }
@@ -148,6 +153,17 @@ impl Choices {
         if self.user() == self.step_user() {
             return Err("steps with the user of the coordinators could read the cluster's secret; give --user and --step-user different names".to_owned());
         }
+        let stores = by_region("--store", &self.store, hosts)?;
+        let pools = by_region("--pool", &self.pool, hosts)?;
+        let has_regions = hosts.iter().any(|it| it.region != hosts[0].region);
+        if let Some((_, pool)) = pools
+            .iter()
+            .find(|it| has_regions && it.0.is_empty() && it.1.starts_with("slurm:"))
+        {
+            return Err(format!(
+                "each region would send the steps of {pool} to its own Slurm; write --pool REGION={pool}"
+            ));
+        }
         let mut text = format!(
             "# The settings of all coordinators: docs/reference/configuration.md. Put the files that they name into `files`.
 # After an edit, repeat `mesonctl cluster prepare`, and `mesond install` on one machine after the other.
@@ -165,9 +181,8 @@ tokens = true
 certificates = \"certs/coordinators\"
 {}",
             quoted(name),
-            regions(hosts)
+            regions(hosts, &pools)
         );
-        let stores = by_region("--store", &self.store, hosts)?;
         let store_of = |region: &str| {
             store_url(
                 stores
@@ -182,10 +197,7 @@ certificates = \"certs/coordinators\"
         for (region, store) in stores.iter().filter(|it| !it.0.is_empty()) {
             text += &format!("\n[store.{region}]\nurl = {}\n", quoted(&store_url(store)?));
         }
-        for (index, (region, pool)) in by_region("--pool", &self.pool, hosts)?
-            .into_iter()
-            .enumerate()
-        {
+        for (index, (region, pool)) in pools.into_iter().enumerate() {
             let name = if index == 0 { "default" } else { region };
             if name.is_empty() {
                 return Err("only the first --pool can lack a region".to_owned());

@@ -52,7 +52,12 @@ impl Side {
             found => found?,
         };
         let scores: RunScores = client.get(&format!("{path}/scores"), &[]).await?;
-        let definition: Definition = client.get(&format!("{path}/definition"), &[]).await?;
+        let definition: Definition = client
+            .get(
+                &format!("{path}/definition"),
+                &[("format", meson_core::definition::FORMAT.to_string())],
+            )
+            .await?;
         let (mut results, mut large_loops) = (results::all(&detail.run.steps), Vec::new());
         for step in &detail.run.steps {
             match step.iterations.as_ref().map(|it| it.total) {
@@ -108,10 +113,10 @@ impl Side {
         self.detail.run.tags.get(CODE_DIGEST)
     }
 
-    /// See `is_in_place` in `sdk/python/src/meson/_graph/workdir.py`. The text also covers called workflows.
     pub(super) fn is_in_place(&self) -> bool {
-        let text = serde_json::to_string(&self.definition).unwrap_or_default();
-        self.code_digest().is_some() || text.contains(r#"\"in_place\": {"#)
+        let steps = self.definition.all_steps();
+        let mut folders = steps.iter().flat_map(|it| &it.workdir);
+        self.code_digest().is_some() || folders.any(|it| it.in_place.is_some())
     }
 
     /// Returns whether the run is in place, without `--keep-code`.
@@ -139,11 +144,8 @@ async fn curves(client: &Client, id: &str, scores: &RunScores) -> Result<Vec<Cur
 
 /// The data of a script has the path that the user has named.
 fn settings(step: &Step) -> Values {
-    let workdir = step.env.get("MESON_WORKDIR");
-    let workdir: Value =
-        (workdir.and_then(|it| serde_json::from_str(&it.0).ok())).unwrap_or_default();
-    let data = workdir["data"].as_object().into_iter().flatten();
-    let paths = BTreeMap::from_iter(data.filter_map(|(path, it)| Some((it.as_str()?, path))));
+    let data = step.workdir.iter().flat_map(|it| &it.data);
+    let paths = BTreeMap::from_iter(data.map(|(path, it)| (it.as_str(), path)));
     let mut found = Values::new();
     for (name, template) in step.templates() {
         let name = match name.split_once('.') {

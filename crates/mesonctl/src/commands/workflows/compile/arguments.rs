@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use meson_artifacts::{Links, PendingUpload};
-use meson_core::definition::{Definition, Param, ParamType};
-use meson_core::expression::ArtifactRef;
+use meson_core::definition::{Definition, Param};
+use meson_core::expression::{ArtifactRef, long};
+use meson_core::params::{self, FileAs};
 use meson_core::units::Bytes;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -15,6 +16,9 @@ use crate::api::client::Client;
 use crate::api::transfers::{place_of, upload_known};
 use crate::commands::runs::gates::parameter;
 use crate::failure::Failure;
+
+/// From this length on, the text of a file may give too large a parameter. It is also the room that stays for the others.
+const LONG_BYTES: usize = 4 << 10;
 
 #[derive(clap::Args)]
 pub(crate) struct Params {
@@ -28,23 +32,19 @@ pub(crate) struct Arguments {
     /// Texts, which the coordinator converts to the types of the parameters, and references to files.
     pub(crate) values: BTreeMap<String, Value>,
     files: Vec<PendingUpload>,
-    /// What is uploaded instead of folders with private files.
+    /// Long values, and what is uploaded instead of folders with private files.
     mirrors: Vec<TempDir>,
 }
 
 impl Arguments {
-    /// Adds the values of the command line to `defaults`. `params` are those of the workflow. `project` is the folder of
+    /// Reads the values of the command line. `params` are those of the workflow. `project` is the folder of
     /// its file, if it has one here.
     pub(crate) async fn read(
         given: &[(String, String)],
         params: &[Param],
-        defaults: &BTreeMap<String, Value>,
         project: Option<&Path>,
     ) -> Result<Self, Failure> {
-        let mut all = Self {
-            values: defaults.clone(),
-            ..Self::default()
-        };
+        let mut all = Self::default();
         for (name, text) in given {
             let param = params.iter().find(|param| param.name == *name);
             let value = match text.strip_prefix('@').map(Path::new).zip(param) {
@@ -65,34 +65,27 @@ impl Arguments {
         project: Option<&Path>,
     ) -> Result<Option<Value>, Failure> {
         let (name, shown) = (&param.name, path.display());
-        match (param.kind, path.exists()) {
-            (ParamType::Any, true) => {
+        match (param.file_as(), path.exists()) {
+            (FileAs::File, true) => {
                 let mirror = private::mirror(path, project)?;
-                let content = read(mirror.as_ref().map_or(path, TempDir::path)).await?;
-                self.mirrors.extend(mirror);
-                let (blob, full) = (
-                    content.blob(),
-                    std::path::absolute(path).unwrap_or_default(),
-                );
-                self.files.push(content);
+                let full = std::path::absolute(path).unwrap_or_default();
                 let file = full.file_name().map(|it| it.to_string_lossy().into_owned());
-                let reference = ArtifactRef {
-                    name: file.unwrap_or_else(|| name.clone()),
-                    digest: blob.digest.to_string(),
-                    bytes: Bytes(blob.bytes),
-                    directory: blob.is_directory(),
-                };
-                return Ok(Some(reference.to_value()));
+                let content = mirror.as_ref().map_or(path, TempDir::path);
+                let reference = self
+                    .add(content, file.unwrap_or_else(|| name.clone()))
+                    .await?;
+                self.mirrors.extend(mirror);
+                return Ok(Some(reference));
             }
-            (ParamType::Any, false) => {
+            (FileAs::File, false) => {
                 eprintln!("warning: there is no file {shown}, so {name} gets the text @{shown}");
             }
-            (ParamType::String, true) => eprintln!(
+            (FileAs::Name, true) => eprintln!(
                 "warning: {name} is a string, so it gets the text @{shown}; to pass the file, give the parameter the type \
                  \"any\", or pathlib.Path in Python"
             ),
-            (ParamType::String, false) => {}
-            _ => {
+            (FileAs::Name, false) => {}
+            (file_as, _) => {
                 let unreadable = |cause: &dyn std::fmt::Display| {
                     Failure::input(format!(
                         "cannot read the value of {name} from {shown}: {cause}"
@@ -102,20 +95,52 @@ impl Arguments {
                 let (text, _, false) = encoding_rs::UTF_8.decode(&bytes) else {
                     return Err(unreadable(&"it is not UTF-8 text; save it as UTF-8"));
                 };
-                let text = text.trim();
-                // A list can have a line for each item.
-                let is_lines = text.contains('\n') && !text.starts_with('[');
-                return Ok(Some(match is_lines {
-                    true => text
-                        .lines()
-                        .map(str::trim)
-                        .filter(|it| !it.is_empty())
-                        .collect(),
+                // The end of a line shows that commas do not separate the items.
+                let end = if file_as == FileAs::Lines { "\n" } else { "" };
+                let text = format!("{}{end}", text.trim());
+                return Ok(Some(match text.len() > LONG_BYTES {
+                    true => self.long(param, text.into()).await?,
                     false => text.into(),
                 }));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the reference to a file that will be uploaded.
+    async fn add(&mut self, path: &Path, name: String) -> Result<Value, Failure> {
+        let content = read(path).await?;
+        let blob = content.blob();
+        self.files.push(content);
+        let reference = ArtifactRef {
+            name,
+            digest: blob.digest.to_string(),
+            bytes: Bytes(blob.bytes),
+            directory: blob.is_directory(),
+        };
+        Ok(reference.to_value())
+    }
+
+    /// Converts a text as a coordinator would. If the value does not fit into a run, it becomes a [long value](long).
+    async fn long(&mut self, param: &Param, text: Value) -> Result<Value, Failure> {
+        let value = params::convert(param, text).map_err(|it| Failure::input(it.to_string()))?;
+        let json = value.to_string();
+        if json.len() <= params::MAX_BYTES - LONG_BYTES {
+            return Ok(value);
+        }
+        let not_written = |error| Failure::input(format!("cannot write a temporary file: {error}"));
+        let (folder, name) = (
+            TempDir::new().map_err(not_written)?,
+            format!("{}.value.json", param.name),
+        );
+        let path = folder.path().join(&name);
+        std::fs::write(&path, json).map_err(not_written)?;
+        self.mirrors.push(folder);
+        let mut reference = self.add(&path, name).await?;
+        if let Some(items) = value.as_array() {
+            reference[ArtifactRef::KEY][long::OUTLINE] = serde_json::json!({"length": items.len()});
+        }
+        Ok(reference)
     }
 
     pub(crate) async fn upload(

@@ -1,24 +1,23 @@
-//! Compiles a workflow file, in the workflow language or in Python, and uploads its files.
+//! Compiles a workflow file, in the workflow language or in Python.
 
 pub(crate) mod arguments;
 mod private;
 mod project;
 pub(crate) mod python;
+mod submission;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
-use meson_artifacts::bundle::{self, Packing};
-use meson_artifacts::project::{Project, is_large};
-use meson_core::definition::{Definition, Step, StepKind};
-use meson_core::run::RunCode;
+use meson_core::definition::{Definition, Step};
 use meson_dsl::{Compiled, History, Options, Warning};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::api::client::Client;
-use crate::commands::workflows::compile::python::{Answer, Content};
+use crate::commands::workflows::compile::python::Tool;
 use crate::commands::workflows::profile;
 use crate::failure::Failure;
 use crate::output::plain;
@@ -26,40 +25,22 @@ use crate::output::plain;
 /// Width of compiler messages, in columns.
 const WIDTH: usize = 100;
 
-/// A compiled workflow file.
+/// A compiled workflow.
+#[derive(Deserialize)]
 pub(crate) struct Workflow {
     pub(crate) definition: Definition,
     /// The paths in the bundle.
     pub(crate) files: Vec<PathBuf>,
+    /// The files that values in the definition refer to.
+    #[serde(default)]
+    uploads: Vec<PathBuf>,
+    #[serde(skip)]
     pub(crate) warnings: Vec<Warning>,
-    /// Values for parameters that the command line does not set.
-    pub(crate) params: BTreeMap<String, Value>,
-    /// See [`Answer::frozen`].
-    pub(crate) frozen: Option<String>,
-    /// See [`Answer::tags`].
-    pub(crate) tags: BTreeMap<String, String>,
-    /// See [`Answer::variables`].
-    pub(crate) variables: Option<BTreeMap<String, String>>,
-    source: Source,
-}
-
-pub(crate) struct Uploaded {
-    /// The digest of the bundle, or `None` for a workflow without files.
-    pub(crate) bundle: Option<String>,
-    /// The digests that `--from` compares.
-    pub(crate) code: RunCode,
-}
-
-/// Where the files of a workflow are.
-enum Source {
-    Folder(PathBuf),
-    /// Python has packed or listed them.
-    Packed {
-        bundle: Content,
-        uploads: Vec<PathBuf>,
-        code: RunCode,
-        _folder: TempDir,
-    },
+    /// The process that has the bundle, and sends the workflow. `None`: the files are in `folder`.
+    #[serde(skip)]
+    python: Option<Tool>,
+    #[serde(skip)]
+    folder: PathBuf,
 }
 
 /// Returns the file and the name of the workflow, if the argument is like `pipeline.py` or `pipeline.py:train`.
@@ -76,22 +57,21 @@ pub(crate) async fn compile(
     client: &Client,
     file: &Path,
     params: Option<&[(String, String)]>,
-    has_key: bool,
 ) -> Result<Workflow, Failure> {
     if let Some((file, name)) = python_file(file) {
-        let request =
-            json!({ "file": file, "workflow": name, "params": params, "has_key": has_key });
+        let request = json!({ "file": file, "workflow": name, "params": params });
         return validated(with_python(Path::new(file), &request)?);
     }
     let compiled = compile_language(client, file).await?;
     let folder = file.parent().filter(|it| !it.as_os_str().is_empty());
     let folder = folder.unwrap_or(Path::new("."));
     let is_python = |file: &PathBuf| file.extension().is_some_and(|end| end == "py");
-    if compiled.files.iter().any(is_python) || installs_packages(&compiled.definition) {
+    let steps = compiled.described.all_steps();
+    if compiled.files.iter().any(is_python) || steps.iter().any(|it| it.packages.is_some()) {
         let request = json!({
             "folder": folder.to_string_lossy(),
             "language_file": file.to_string_lossy(),
-            "definition": compiled.definition,
+            "definition": compiled.described,
             "files": compiled.files.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
             "listed": compiled.listed.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
         });
@@ -104,49 +84,29 @@ pub(crate) async fn compile(
         definition: compiled.definition,
         files: compiled.files,
         warnings: compiled.warnings,
-        params: BTreeMap::new(),
-        frozen: None,
-        tags: BTreeMap::new(),
-        variables: None,
-        source: Source::Folder(folder.to_owned()),
+        uploads: Vec::new(),
+        python: None,
+        folder: folder.to_owned(),
     })
 }
 
 /// Lets Python compile a workflow, or add the modules and packages of its steps.
 fn with_python(file: &Path, request: &Value) -> Result<Workflow, Failure> {
-    python::ask(request)?.map(packed).ok_or_else(|| {
-        Failure::input(format!(
-            "cannot compile {}: there is no python3, version 3.9 or later, in the PATH; activate the environment of your project",
-            file.display()
-        ))
-    })
+    let action = format!("compile {}", file.display());
+    let remedy = "activate the environment of your project";
+    from_python(request, &action, remedy).map(|(it, ())| it)
 }
 
-fn installs_packages(definition: &Definition) -> bool {
-    definition.steps().any(|(_, step)| match &step.kind {
-        StepKind::Workflow { definition, .. } => installs_packages(definition),
-        _ => step
-            .inputs
-            .contains_key(meson_core::definition::PYTHON_ENVIRONMENT),
-    })
-}
-
-pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
-    Workflow {
-        definition: answer.definition,
-        files: answer.files,
-        warnings: Vec::new(),
-        params: answer.params,
-        frozen: answer.frozen,
-        tags: answer.tags,
-        variables: answer.variables,
-        source: Source::Packed {
-            bundle: answer.bundle,
-            uploads: answer.uploads,
-            code: answer.code,
-            _folder: folder,
-        },
-    }
+/// Reads and completes each workflow that Python returns, and the facts `T` about a command. The arguments are those of [`python::ask`].
+pub(crate) fn from_python<T: DeserializeOwned>(
+    request: &Value,
+    action: &str,
+    remedy: &str,
+) -> Result<(Workflow, T), Failure> {
+    let ((mut workflow, facts), tool) = python::ask::<(Workflow, T)>(request, action, remedy)?;
+    meson_core::complete::complete(&mut workflow.definition);
+    workflow.python = Some(tool);
+    Ok((workflow, facts))
 }
 
 /// Checks the definition as a coordinator does.
@@ -214,53 +174,5 @@ impl Workflow {
             compile_with(file, History::default(), Some(params.clone()))?;
         }
         Err(Failure::input(error.to_string()))
-    }
-
-    /// Uploads the files. `place` is the query that selects their store.
-    pub(crate) async fn upload(
-        &self,
-        client: &Client,
-        place: &[(&'static str, String)],
-    ) -> Result<Uploaded, Failure> {
-        if let Source::Packed { uploads, .. } = &self.source {
-            for file in uploads {
-                let content = arguments::read(file).await?;
-                crate::api::transfers::upload_known(client, &content, place).await?;
-            }
-        }
-        let code = match &self.source {
-            Source::Packed { code, .. } => code.clone(),
-            Source::Folder(_) => RunCode::new(),
-        };
-        if self.files.is_empty() {
-            return Ok(Uploaded { bundle: None, code });
-        }
-        let name = &self.definition.name;
-        let digest = match &self.source {
-            Source::Packed {
-                bundle: Content::Packed(file),
-                ..
-            } => {
-                let bytes = std::fs::read(file).map_err(project::not_packed)?;
-                project::put_bundle(client, bytes.into(), place).await?
-            }
-            Source::Packed {
-                bundle: Content::Large(files),
-                ..
-            } => project::upload(client, files, project::memo(name), place).await?,
-            Source::Folder(folder) if is_large(folder, &self.files) => {
-                let mut memo = project::memo(name);
-                let files =
-                    Project::read(folder, &self.files, &mut memo).map_err(project::not_packed)?;
-                project::upload(client, &files, memo, place).await?
-            }
-            Source::Folder(folder) => {
-                let (_, bytes) = bundle::pack(folder, &self.files, Packing::Gzip)
-                    .map_err(project::not_packed)?;
-                project::put_bundle(client, bytes, place).await?
-            }
-        };
-        let bundle = Some(digest);
-        Ok(Uploaded { bundle, code })
     }
 }

@@ -201,13 +201,10 @@ pub(super) fn mirror(path: &Path, project: Option<&Path>) -> Result<Option<TempD
 
 /// Returns the files of a project, and the folders around them. Python applies the rules of git.
 fn paths_in(root: &Path) -> Result<BTreeSet<PathBuf>, Failure> {
-    let answer = python::ask_with(&json!({ "paths_in": root.to_string_lossy() }), None)?;
-    answer.map(|it| it.0).ok_or_else(|| {
-        Failure::input(format!(
-            "cannot apply .gitignore in {}: there is no python3, version 3.9 or later, in the PATH; install it, or pass a folder within the project",
-            root.display()
-        ))
-    })
+    let request = json!({ "paths_in": root.to_string_lossy() });
+    let action = format!("apply .gitignore in {}", root.display());
+    let remedy = "install it, or pass a folder within the project";
+    python::ask(&request, &action, remedy).map(|it| it.0)
 }
 
 enum Entry {

@@ -1,28 +1,28 @@
-//! Uploads the files of a workflow. sdk/python/src/meson/_client/sending.py has the same rules.
+//! Uploads the files of a workflow that needs no Python. sdk/python/src/meson/_client/sending.py has the same rules.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use meson_artifacts::project::{Index, Memo, Project};
-use meson_artifacts::{Digest, bundle};
+use meson_artifacts::Digest;
+use meson_artifacts::bundle::{self, Packing};
+use meson_artifacts::project::{Index, Memo, Project, is_large};
 use meson_protocol::api::MissingChunks;
 use reqwest::Method;
 use tokio::sync::mpsc;
 
+use super::Workflow;
 use crate::api::client::Client;
-use crate::api::transfers::upload_chunks;
+use crate::api::transfers::{Place, upload_chunks};
 use crate::failure::Failure;
 
-type Place = [(&'static str, String)];
-
-pub(super) fn not_packed(error: impl std::fmt::Display) -> Failure {
+fn not_packed(error: impl std::fmt::Display) -> Failure {
     Failure::input(format!("cannot pack the workflow's files: {error}"))
 }
 
 /// Opens the digests of the last upload of a workflow from the current folder.
-pub(super) fn memo(workflow: &str) -> Memo {
+fn memo(workflow: &str) -> Memo {
     let folder = std::path::absolute(Path::new(".")).unwrap_or_default();
     let name = format!(
         "{} {workflow} {}",
@@ -33,36 +33,41 @@ pub(super) fn memo(workflow: &str) -> Memo {
 }
 
 /// Returns the digest of the bundle.
-pub(super) async fn put_bundle(
-    client: &Client,
-    bundle: Bytes,
-    place: &Place,
-) -> Result<String, Failure> {
+async fn put_bundle(client: &Client, bundle: Bytes, place: &Place) -> Result<String, Failure> {
     let digest = Digest::of(&bundle).to_string();
     client
-        .put(&format!("/v1/bundles/{digest}"), place, bundle.into())
+        .put(&format!("/v1/bundles/{digest}"), place, bundle)
         .await?;
     Ok(digest)
 }
 
-/// Sends a large project in chunks, or else as a whole. Returns the digest of its bundle.
+/// Sends a large project in chunks, or else as a whole. Returns the digest of its bundle. `None`: there are no files.
 pub(super) async fn upload(
     client: &Client,
-    project: &Project,
-    mut memo: Memo,
+    workflow: &Workflow,
     place: &Place,
-) -> Result<String, Failure> {
+) -> Result<Option<String>, Failure> {
+    let Workflow { folder, files, .. } = workflow;
+    if files.is_empty() {
+        return Ok(None);
+    }
+    if !is_large(folder, files) {
+        let (_, bytes) = bundle::pack(folder, files, Packing::Gzip).map_err(not_packed)?;
+        return put_bundle(client, bytes, place).await.map(Some);
+    }
+    let mut memo = memo(&workflow.definition.name);
+    let project = &Project::read(folder, files, &mut memo).map_err(not_packed)?;
     let index = project.index(&mut memo).map_err(not_packed)?;
     memo.save();
     let failure = match Box::pin(send(client, project, index, place)).await {
-        Ok(digest) => return Ok(digest),
+        Ok(digest) => return Ok(Some(digest)),
         Err(failure) => failure,
     };
     match bundle::pack_project(project).map_err(not_packed)? {
         Some(whole) => {
             let digest = put_bundle(client, whole, place).await?;
             eprintln!("warning: the project was sent as a whole: {failure}");
-            Ok(digest)
+            Ok(Some(digest))
         }
         None => Err(failure.and("a project above 16 MB, compressed, needs the object store")),
     }

@@ -1,23 +1,25 @@
-//! Runs `meson.tool` with the `python3` of the user. It compiles workflows in Python, and finds the modules and local
+//! Runs `meson._entry.tool` with the `python3` of the user. It compiles workflows in Python, and finds the modules and local
 //! packages that steps in Python need. Only that interpreter knows where its imports lead.
+//!
+//! Each request and each [`Reply`] is a line of JSON on a socket. After a compilation, Python keeps the files of the workflow, and
+//! waits for a second request. That one submits or deploys the workflow, and `null` ends the process.
 
-use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io;
+use std::io::{self, BufRead, BufReader, Write};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command};
 use std::sync::OnceLock;
 
-use meson_artifacts::project::Project;
-use meson_core::definition::Definition;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::api::connection::Target;
+use crate::api::transfers::progress;
 use crate::failure::Failure;
 
 /// The path and the content of each file of the package.
@@ -25,47 +27,23 @@ static FILES: OnceLock<&[(&str, &[u8])]> = OnceLock::new();
 /// The exit code of [`START`] for a version of Python that the package does not support.
 const TOO_OLD: i32 = 3;
 const START: &str = "import sys; sys.version_info >= (3, 9) or sys.exit(3); sys.path[0] = sys.argv[1]; \
-                     from meson.tool import main; main(sys.argv[2])";
+                     from meson._entry.tool import main; main()";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Content {
-    /// The file with a small bundle.
-    Packed(PathBuf),
-    Large(Project),
+enum Reply<T> {
+    Answer(T),
+    Input(String),
+    Unreachable(String),
+    /// The bytes that were just uploaded, and the total. More replies follow.
+    Progress(u64, u64),
 }
 
-/// A workflow as `meson.tool` returns it.
-#[derive(Deserialize)]
-pub(crate) struct Answer {
-    pub(crate) definition: Definition,
-    /// The paths in the bundle.
-    pub(crate) files: Vec<PathBuf>,
-    pub(crate) bundle: Content,
-    /// Values for parameters that the command line does not set.
-    #[serde(default)]
-    pub(crate) params: BTreeMap<String, Value>,
-    /// The digests that `--from` compares.
-    #[serde(default)]
-    pub(crate) code: meson_core::run::RunCode,
-    /// The files that values in the definition refer to.
-    #[serde(default)]
-    pub(crate) uploads: Vec<PathBuf>,
-    /// For a command: the paths that are not sent, because git ignores them, or because they are private.
-    #[serde(default)]
-    pub(crate) ignored: Vec<String>,
-    /// For a command: the word that identifies its script.
-    #[serde(default)]
-    pub(crate) script: Option<String>,
-    /// A warning for a deployment, which names the data that it stores.
-    #[serde(default)]
-    pub(crate) frozen: Option<String>,
-    /// Tags for the run, such as its git commit.
-    #[serde(default)]
-    pub(crate) tags: BTreeMap<String, String>,
-    /// The environment after the import of a workflow in Python.
-    #[serde(default)]
-    pub(crate) variables: Option<BTreeMap<String, String>>,
+/// A running `meson._entry.tool`.
+pub(crate) struct Tool {
+    process: Child,
+    socket: BufReader<UnixStream>,
+    _folder: TempDir,
 }
 
 /// Provides the package. The program calls this at its start.
@@ -77,53 +55,84 @@ fn files() -> &'static [(&'static str, &'static [u8])] {
     FILES.get().expect("`main` has set the files")
 }
 
-/// Returns the answer with the folder that has its files. `None`: this machine has no usable Python.
-pub(crate) fn ask(request: &Value) -> Result<Option<(Answer, TempDir)>, Failure> {
-    ask_with(request, None)
+/// Starts the tool, and returns its first answer. `action` and `remedy` are for the error if this machine has no usable Python.
+pub(crate) fn ask<T: DeserializeOwned>(
+    request: &Value,
+    action: &str,
+    remedy: &str,
+) -> Result<(T, Tool), Failure> {
+    let no_python = || {
+        Failure::input(format!(
+            "cannot {action}: there is no python3, version 3.9 or later, in the PATH; {remedy}"
+        ))
+    };
+    let mut tool = match Tool::start() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(no_python()),
+        tool => tool.map_err(|error| Failure::input(format!("cannot run python3: {error}")))?,
+    };
+    match tool.ask(request)? {
+        Some(answer) => Ok((answer, tool)),
+        None if (tool.process.wait()).is_ok_and(|it| it.code() == Some(TOO_OLD)) => {
+            Err(no_python())
+        }
+        None => Err(Failure::input(
+            "cannot compile the workflow: python3 ended early; see its output above",
+        )),
+    }
 }
 
-/// Does the same for any answer. With a `cluster`, the client in Python uses that one.
-pub(crate) fn ask_with<T: DeserializeOwned>(
-    request: &Value,
-    cluster: Option<&Target>,
-) -> Result<Option<(T, TempDir)>, Failure> {
-    let failed = |error: io::Error| Failure::input(format!("cannot run python3: {error}"));
-    let folder = tempfile::tempdir().map_err(failed)?;
-    fs::write(folder.path().join("request"), request.to_string()).map_err(failed)?;
-    let user = folder.path().metadata().map_err(failed)?.uid();
-    let library = folder.path().parent().and_then(|it| cached(it, user));
-    if library.is_none() {
-        write_files(folder.path()).map_err(failed)?;
-    }
-    let library = library.as_deref().unwrap_or(folder.path());
-    let mut python = Command::new("python3");
-    python.args(["-c", START]).args([library, folder.path()]);
-    if let Some(cluster) = cluster {
-        python.env("MESON_URL", cluster.urls.join(","));
-        python.env("MESON_TOKEN", cluster.token.as_deref().unwrap_or_default());
-        python.env_remove("MESON_CA");
-        if let Some(ca) = &cluster.ca {
-            let file = folder.path().join("ca.pem");
-            fs::write(&file, ca).map_err(failed)?;
-            python.env("MESON_CA", file);
+impl Tool {
+    fn start() -> io::Result<Self> {
+        let folder = tempfile::tempdir().map_err(io::Error::other)?;
+        let user = folder.path().metadata()?.uid();
+        let library = folder.path().parent().and_then(|it| cached(it, user));
+        if library.is_none() {
+            write_files(folder.path())?;
         }
+        let (own, other) = UnixStream::pair()?;
+        let process = Command::new("python3")
+            .args(["-c", START])
+            .arg(library.as_deref().unwrap_or(folder.path()))
+            .stdin(OwnedFd::from(other))
+            // The standard output belongs to the result of the command, and the user's file may print.
+            .stdout(io::stderr())
+            .spawn()?;
+        Ok(Self {
+            process,
+            socket: BufReader::new(own),
+            _folder: folder,
+        })
     }
-    // The standard output belongs to the result of the command, and the user's file may print.
-    match python.stdin(Stdio::null()).stdout(io::stderr()).status() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(failed(error)),
-        Ok(status) if status.code() == Some(TOO_OLD) => return Ok(None),
-        Ok(_) => {}
+
+    /// Returns `None` if the process ends without an answer.
+    pub(super) fn ask<T: DeserializeOwned>(
+        &mut self,
+        request: &Value,
+    ) -> Result<Option<T>, Failure> {
+        // If the process has ended, there is no reply either.
+        let _ = (self.socket.get_mut()).write_all(format!("{request}\n").as_bytes());
+        let mut bar = None;
+        for line in (&mut self.socket).lines().map_while(Result::ok) {
+            let reply = serde_json::from_str(&line)
+                .map_err(|error| Failure::input(format!("cannot use the workflow: {error}")))?;
+            match reply {
+                Reply::Answer(answer) => return Ok(Some(answer)),
+                Reply::Input(message) => return Err(Failure::Input(message)),
+                Reply::Unreachable(message) => return Err(Failure::Unreachable(message)),
+                Reply::Progress(bytes, total) => bar
+                    .get_or_insert_with(|| progress("uploading", total))
+                    .inc(bytes),
+            }
+        }
+        Ok(None)
     }
-    if let Ok(error) = fs::read_to_string(folder.path().join("error")) {
-        return Err(Failure::input(error));
+}
+
+impl Drop for Tool {
+    fn drop(&mut self) {
+        let _ = self.socket.get_mut().write_all(b"null\n");
+        let _ = self.process.wait();
     }
-    let answer = fs::read(folder.path().join("answer")).map_err(|_| {
-        Failure::input("cannot compile the workflow: python3 ended early; see its output above")
-    })?;
-    let answer = serde_json::from_slice(&answer)
-        .map_err(|error| Failure::input(format!("cannot use the workflow: {error}")))?;
-    Ok(Some((answer, folder)))
 }
 
 /// Returns a lasting copy of the package, so that Python compiles it only once. `None`: the copy is damaged, or another
