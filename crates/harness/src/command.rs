@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use clap::{ArgGroup, Args};
+use clap::{ArgGroup, Args, ValueEnum};
 use futures::future::select_all;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -70,7 +70,7 @@ pub struct Options {
     /// Kill a step after at most this many of its checkpoints.
     #[arg(long, default_value_t = 50, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     max_kills: u32,
-    /// Exit with 3 for each unclear verdict. Use this in CI.
+    /// Also watch the files of a workflow with one step. That step then cannot use `sudo`.
     #[arg(long)]
     pub strict: bool,
     /// Let the finding with this name pass, like `cannot_move:count`. The report gives the names. Can be repeated.
@@ -209,11 +209,11 @@ pub enum Place {
 /// Runs the command in a runtime of its own.
 pub fn run(options: &Options, place: Place, json: bool) -> ExitCode {
     if options.list {
-        let names = Scenario::ALL.map(Scenario::name);
+        let names = Vec::from_iter(Scenario::value_variants().iter().map(|it| it.name()));
         println!(
             "{}",
             if json {
-                json!(names[..]).to_string()
+                json!(names).to_string()
             } else {
                 names.join("\n")
             }
@@ -300,8 +300,7 @@ async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode
             } else {
                 Scenario::LeaderKill
             }
-            .name()
-            .to_owned()];
+            .name()];
             let names = if options.scenario.is_empty() {
                 &usual[..]
             } else {
@@ -325,15 +324,10 @@ async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode
     let kept = outcomes
         .iter()
         .all(|outcome| outcome.broken().next().is_none());
-    let is_unclear = |is_strict| outcomes.iter().any(|it| it.is_unclear(is_strict));
+    let is_unclear = outcomes.iter().any(Outcome::is_unclear);
     let has_failed = ended.as_ref().is_err_and(|it| !it.is::<Interrupted>());
     let has_mistake = merged(&outcomes).mistakes() > 0;
-    if (options.keep
-        || !kept
-        || has_mistake
-        || has_failed
-        || is_unclear(false)
-        || (options.strict && is_unclear(true)))
+    if (options.keep || !kept || has_mistake || has_failed || is_unclear)
         && data.path().read_dir()?.next().is_some()
     {
         eprintln!("data and logs: {}", data.keep().display());
@@ -341,7 +335,7 @@ async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode
     ended.map(|()| match () {
         () if !kept => ExitCode::from(1),
         () if has_mistake => ExitCode::from(4),
-        () if !skipped.is_empty() || is_unclear(options.strict) => ExitCode::from(3),
+        () if !skipped.is_empty() || is_unclear => ExitCode::from(3),
         () => ExitCode::SUCCESS,
     })
 }
@@ -404,7 +398,7 @@ fn select(names: &[String], impossible: impl Fn(Scenario) -> Option<String>) -> 
     for name in names {
         let scenarios = match Scenario::named(name) {
             Some(scenario) => vec![scenario],
-            None if name == "all" => Scenario::ALL.to_vec(),
+            None if name == "all" => Scenario::value_variants().to_vec(),
             None => bail!("unknown scenario {name:?}; --list shows all"),
         };
         for scenario in scenarios {
@@ -437,17 +431,13 @@ fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: boo
     let arguments = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
     let command = repetition::command(&arguments, options.seed);
     text.push_str(&format!("\n{}\n", headline(outcomes)));
-    let is_unclear = |is_strict| outcomes.iter().any(|it| it.is_unclear(is_strict));
     let verdicts = merged(outcomes);
     let verdict = match () {
         () if outcomes.iter().any(|it| it.broken().next().is_some()) => "broken",
         () if verdicts.mistakes() > 0 => "mistake",
-        () if is_unclear(true) => "unclear",
+        () if outcomes.iter().any(Outcome::is_unclear) => "unclear",
         () => "passed",
     };
-    if verdict == "unclear" && !is_unclear(options.strict) {
-        text.push_str("This doubt fails the test only with --strict.\n");
-    }
     text.push_str(&format!("to repeat it: {command}"));
     write("chaos.txt", &format!("{text}\n"))?;
     let junit = write("junit.xml", &junit(outcomes, skipped))?;
@@ -458,11 +448,11 @@ fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: boo
             &timeline(outcome, &command),
         )?;
         text.push_str(&format!("\ntimeline: {page}"));
-        let promises = Promise::ALL.map(
+        let promises = Promise::all().map(
             |it| json!({ "promise": it, "text": it.text(), "evidence": it.evidence(history), "not_tested": it.untested(history) }),
         );
         scenarios.push(json!({
-            "name": history.scenario, "rounds": outcome.rounds, "promises": promises, "violations": Vec::from_iter(outcome.broken()),
+            "name": history.scenario, "rounds": outcome.rounds, "promises": Vec::from_iter(promises), "violations": Vec::from_iter(outcome.broken()),
             "unclear": Vec::from_iter(outcome.late()),
             "interruptions": interruptions(history), "timeline": page, "left_out": Vec::from_iter(history.left_out()),
         }));
@@ -499,6 +489,9 @@ mod tests {
     fn all_lists_the_scenarios_that_cannot_run() {
         let selection = select(&["all".to_owned()], without_root).unwrap();
         assert_eq!(selection.skipped, ["disk-full: it needs root"]);
-        assert_eq!(selection.scenarios.len(), Scenario::ALL.len() - 1);
+        assert_eq!(
+            selection.scenarios.len(),
+            Scenario::value_variants().len() - 1
+        );
     }
 }

@@ -24,6 +24,8 @@ pub mod cluster;
 pub mod command;
 pub mod history;
 pub mod load;
+mod locks;
+mod names;
 mod observe;
 mod own;
 pub mod proxy;

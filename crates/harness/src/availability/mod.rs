@@ -12,6 +12,7 @@ mod reads;
 mod work;
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -24,7 +25,6 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use self::reads::Read;
-use self::work::{Homes, Unfinished};
 use crate::cluster::{Directory, Http, Leaders};
 use crate::history::{Recorder, What};
 use crate::waiting::{PAUSE, repeat};
@@ -84,8 +84,10 @@ pub(crate) struct Prober {
     pub(crate) pools: Vec<String>,
     /// For each pool, the shard whose leader runs its broker.
     brokers: BTreeMap<String, u16>,
-    homes: Homes,
-    unfinished: Unfinished,
+    /// For each node, a shard of the group that gets its regional runs.
+    homes: Mutex<BTreeMap<u64, u16>>,
+    /// Runs that have not ended during their fault. They may still wait for a signal and an approval.
+    unfinished: Mutex<Vec<String>>,
     reads: Vec<Read>,
     checks: AtomicUsize,
 }
@@ -117,8 +119,8 @@ impl Prober {
             shards: Leaders::default(),
             pools: Vec::new(),
             brokers: BTreeMap::new(),
-            homes: Homes::default(),
-            unfinished: Unfinished::default(),
+            homes: Mutex::default(),
+            unfinished: Mutex::default(),
             reads: Vec::new(),
             checks: AtomicUsize::new(0),
         }

@@ -1,8 +1,6 @@
 //! Work that must go on: runs, steps and triggers.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Result, bail, ensure};
 use futures::future::join_all;
@@ -15,6 +13,8 @@ use tokio::time::Instant;
 use super::{Prober, STEPS, SUBMISSION, Trial};
 use crate::history::What;
 use crate::load::compile_text;
+use crate::locks::locked;
+use crate::names::variant_name;
 use crate::waiting::repeat;
 
 /// The ends of the names of registered workflows, and what starts them.
@@ -26,26 +26,6 @@ const STARTS: [(&str, &str); 4] = [
 ];
 
 const FEATURES: &str = "features";
-
-/// For each node, a shard of the group that gets its regional runs.
-#[derive(Default)]
-pub(super) struct Homes(Mutex<BTreeMap<u64, u16>>);
-
-impl Homes {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u16>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Runs that have not ended during their fault. They may still wait for a signal and an approval.
-#[derive(Default)]
-pub(super) struct Unfinished(Mutex<Vec<String>>);
-
-impl Unfinished {
-    fn lock(&self) -> MutexGuard<'_, Vec<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 impl Prober {
     fn workflow_path(&self, kind: &str) -> String {
@@ -85,7 +65,7 @@ impl Prober {
 
     /// Lets the unfinished runs end, and deletes the registered workflows, through any node.
     pub(crate) async fn finish(&self, deadline: Instant) -> Result<()> {
-        let unfinished = std::mem::take(&mut *self.unfinished.lock());
+        let unfinished = std::mem::take(&mut *locked(&self.unfinished));
         for run in &unfinished {
             let release = async || {
                 for node in self.directory.nodes.keys() {
@@ -163,11 +143,10 @@ impl Trial<'_> {
         let (prober, request) = (self.prober, OnceCell::new());
         let prepare = async || {
             let definition = compile_text(text)?;
-            let replication = serde_json::to_value(definition.replication)?;
             let path = format!(
                 "/v1/run-id?workflow={}&replication={}",
                 definition.name,
-                replication.as_str().unwrap_or_default()
+                variant_name(definition.replication)
             );
             let id = Some(prober.get::<RunAccepted>(node, &path).await?.id);
             anyhow::Ok(serde_json::to_value(SubmitRun {
@@ -195,9 +174,7 @@ impl Trial<'_> {
     /// Starts a run in the region of a node, with a step in each surviving pool.
     pub(super) async fn steps(&self, node: u64) -> Option<()> {
         let prober = self.prober;
-        let is_home_lost = prober
-            .homes
-            .lock()
+        let is_home_lost = locked(&prober.homes)
             .get(&node)
             .is_some_and(|it| self.lost_shards.contains(it));
         let replication = if is_home_lost { "global" } else { "regional" };
@@ -213,10 +190,10 @@ impl Trial<'_> {
         )
         .ok()?;
         let run = self.submit(node, &text).await?;
-        if !prober.homes.lock().contains_key(&node) {
+        if !locked(&prober.homes).contains_key(&node) {
             let read = async || prober.get::<Value>(node, &format!("/v1/runs/{run}")).await;
             let shard = repeat(self.deadline, read).await.ok()?["shard"].as_u64()?;
-            prober.homes.lock().insert(node, u16::try_from(shard).ok()?);
+            locked(&prober.homes).insert(node, u16::try_from(shard).ok()?);
         }
         self.expect(node, STEPS, async || {
             prober.succeeded(node, &run, self.is_late()).await.map(drop)
@@ -263,7 +240,7 @@ impl Trial<'_> {
             prober.succeeded(node, &run, self.is_late()).await
         };
         let Some(ended) = self.expect(node, "each kind of step", ended).await else {
-            prober.unfinished.lock().push(run.clone());
+            locked(&prober.unfinished).push(run.clone());
             return Some(run);
         };
         let kinds = STARTS

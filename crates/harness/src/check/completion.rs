@@ -49,49 +49,36 @@ fn events(id: &str, run: &RunAtEnd, findings: &mut Findings) {
         run_ended += u32::from(event.kind == "run_ended");
         let Some(place) = place(event) else { continue };
         let seen = steps.entry(place).or_default();
+        let mut report =
+            |text: &str| findings.add(id, format!("event {}: {place:?} {text}", event.seq));
         match event.kind.as_str() {
             "attempt_started" => {
-                let attempt = event.attempt.unwrap_or(0);
+                let (attempt, last) = (event.attempt.unwrap_or(0), seen.attempt);
                 seen.ended &= !std::mem::take(&mut seen.paused);
                 if seen.ended {
-                    findings.add(
-                        id,
-                        format!("event {}: {place:?} starts again after its end", event.seq),
-                    );
+                    report("starts again after its end");
                 }
-                if attempt <= seen.attempt {
-                    findings.add(
-                        id,
-                        format!(
-                            "event {}: {place:?} starts attempt {attempt} after attempt {}",
-                            event.seq, seen.attempt
-                        ),
-                    );
+                if attempt <= last {
+                    report(&format!("starts attempt {attempt} after attempt {last}"));
                 }
                 seen.attempt = attempt;
             }
             "trial_paused" => seen.paused = true,
             "attempt_failed" => {
                 if seen.ended || (event.attempt.is_some() && seen.failed == event.attempt) {
-                    findings.add(
-                        id,
-                        format!("event {}: {place:?} fails after its end", event.seq),
-                    );
+                    report("fails after its end");
                 }
                 seen.failed = event.attempt;
             }
             "step_ended" => {
                 if seen.ended {
-                    findings.add(id, format!("event {}: {place:?} ends twice", event.seq));
+                    report("ends twice");
                 }
                 if succeeded(event) && seen.attempt > 0 && seen.failed == Some(seen.attempt) {
-                    findings.add(
-                        id,
-                        format!(
-                            "event {}: {place:?} succeeds by attempt {}, which had failed",
-                            event.seq, seen.attempt
-                        ),
-                    );
+                    report(&format!(
+                        "succeeds by attempt {}, which had failed",
+                        seen.attempt
+                    ));
                 }
                 seen.ended = true;
             }

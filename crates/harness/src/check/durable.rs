@@ -16,13 +16,10 @@ pub(super) fn check(history: &History) -> Findings {
             );
         }
     }
-    let blamed = history
-        .entries
-        .iter()
-        .filter_map(|entry| match &entry.what {
-            What::Blamed { run } => Some(run),
-            _ => None,
-        });
+    let blamed = history.pick(|what| match what {
+        What::Blamed { run } => Some(run),
+        _ => None,
+    });
     let (blamed, acknowledged) = (Vec::from_iter(blamed), history.acknowledged());
     for (id, run) in &history.end.runs {
         // A workflow that the user's one has called ends with it.

@@ -27,12 +27,13 @@ mod training;
 
 use std::{collections::BTreeSet, fmt};
 
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{History, Millis, What, slowness};
 
 /// The promises of the design.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 pub enum Promise {
     /// An acknowledged run is never lost, and it ends.
     Durable,
@@ -90,29 +91,9 @@ pub enum Mark {
 }
 
 impl Promise {
-    pub const ALL: [Self; 21] = [
-        Self::Durable,
-        Self::OneCompletion,
-        Self::OneLeader,
-        Self::Order,
-        Self::NoOrphans,
-        Self::SameState,
-        Self::Artifacts,
-        Self::BadInput,
-        Self::MajorityOnly,
-        Self::Recovery,
-        Self::Elsewhere,
-        Self::Schedule,
-        Self::Limits,
-        Self::Events,
-        Self::Owners,
-        Self::Kept,
-        Self::Checkpoints,
-        Self::Decisions,
-        Self::Available,
-        Self::Independent,
-        Self::Predicted,
-    ];
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::value_variants().iter().copied()
+    }
 
     /// Returns the promise as text.
     #[must_use]
@@ -191,16 +172,11 @@ impl Promise {
     /// Returns why parts of the promise were not tested.
     #[must_use]
     pub fn untested(self, history: &History) -> BTreeSet<&str> {
-        let reasons = history
-            .entries
-            .iter()
-            .filter_map(|entry| match &entry.what {
-                What::ProjectSkipped { reason } if self == Self::Independent => {
-                    Some(reason.as_str())
-                }
-                What::FatalRegion { text } if self == Self::Elsewhere => Some(text.as_str()),
-                _ => None,
-            });
+        let reasons = history.pick(|what| match what {
+            What::ProjectSkipped { reason } if self == Self::Independent => Some(reason.as_str()),
+            What::FatalRegion { text } if self == Self::Elsewhere => Some(text.as_str()),
+            _ => None,
+        });
         reasons.collect()
     }
 

@@ -1,6 +1,8 @@
 //! Runs a command of the user.
 
+use std::fs::File;
 use std::path::Path;
+use std::process::Stdio;
 
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, killpg};
@@ -11,9 +13,13 @@ use tokio::process::{Child, Command};
 pub(crate) struct ProcessGroup(Pid);
 
 impl ProcessGroup {
-    /// Starts a command in a group of its own, which Ctrl-C does not reach.
-    pub(crate) fn spawn(command: &mut Command) -> Result<(Child, Self)> {
+    /// Starts a command in a group of its own, which Ctrl-C does not reach. Its output goes to `log`.
+    pub(crate) fn spawn(command: &mut Command, log: &Path) -> Result<(Child, Self)> {
+        let output = File::create(log)?;
         let child = command
+            .stdin(Stdio::null())
+            .stdout(output.try_clone()?)
+            .stderr(output)
             .process_group(0)
             .spawn()
             .context("cannot start sh")?;

@@ -8,12 +8,11 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use meson_core::definition::Replication;
 use meson_launcher::machines::Placement;
 use meson_launcher::{Programs, config, end_of_log, free_ports};
 use meson_protocol::moments;
 
-use crate::{proxy::Network, servers::StoreServer, settings::Settings};
+use crate::{names::variant_name, proxy::Network, servers::StoreServer, settings::Settings};
 
 pub(super) const CLUSTER: &str = "chaos";
 
@@ -397,10 +396,7 @@ impl Layout {
             writeln!(toml, "{} = \"{route}\"", self.id(*other))?;
         }
         for group in &self.settings.groups {
-            let reach = match group.replication {
-                Replication::Regional => "regional",
-                Replication::Global => "global",
-            };
+            let reach = variant_name(group.replication);
             write!(
                 toml,
                 "\n[[cluster.group]]\nhome = {:?}\nreplication = \"{reach}\"\nshards = {}\nwitnesses = {:?}\n",
@@ -428,6 +424,8 @@ impl Layout {
 
 #[cfg(test)]
 mod tests {
+    use meson_core::definition::Replication;
+
     use super::*;
     use crate::settings::Group;
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use anyhow::Result;
@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use super::file_calls::{Access, CALLS, FileCall, Held, path_of};
 use super::outside_files::OutsideFiles;
 use super::syscalls::{self, Listener, Next};
+use crate::locks::locked;
 
 /// The folders that each machine has for itself.
 const LOCAL: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
@@ -93,7 +94,7 @@ fn aside(path: &Path) -> PathBuf {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut watched = self.files.lock();
+        let mut watched = locked(&self.files.0);
         watched.attempts.clear();
         watched.writers.clear();
         if std::mem::take(&mut watched.hides) {
@@ -111,17 +112,13 @@ impl LocalFiles {
     /// `None`: this system does not allow it.
     pub(super) fn new(own: &Path) -> Option<Self> {
         let files = syscalls::is_possible().then(Self::default)?;
-        files.lock().own = own.to_owned();
+        locked(&files.0).own = own.to_owned();
         Some(files)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Watched> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Begins to watch a run. With `hides`, a step does not find the files of other steps.
     pub(crate) fn watch(&self, hides: bool) -> Watch {
-        let mut watched = self.lock();
+        let mut watched = locked(&self.0);
         watched.hides = hides;
         watched.passed.clear();
         if hides {
@@ -147,24 +144,24 @@ impl LocalFiles {
             folder,
             reported,
         };
-        self.lock().attempts.insert(number, attempt);
+        locked(&self.0).attempts.insert(number, attempt);
     }
 
     pub(crate) fn end(&self, number: usize) {
-        self.lock().attempts.remove(&number);
+        locked(&self.0).attempts.remove(&number);
     }
 
     pub(crate) fn passed(&self) -> Vec<Passed> {
-        self.lock().passed.clone()
+        locked(&self.0).passed.clone()
     }
 
     pub(crate) fn hidden(&self) -> Vec<Passed> {
-        self.lock().hidden.clone()
+        locked(&self.0).hidden.clone()
     }
 
     /// Returns the outside files that the newest run has read, and only an earlier one has written. Each has its step.
     pub(crate) fn left_over(&self) -> Vec<(String, PathBuf)> {
-        self.lock().outside.left_over()
+        locked(&self.0).outside.left_over()
     }
 
     /// Watches the process that `spawn` starts, and its children.
@@ -180,7 +177,7 @@ impl LocalFiles {
                 Next::Nothing => {}
                 Next::Call(call) => {
                     let (listener, id) = (Arc::clone(listener), call.id);
-                    self.lock().see(&call, Held { listener, id });
+                    locked(&self.0).see(&call, Held { listener, id });
                 }
             }
         }

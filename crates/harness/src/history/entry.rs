@@ -45,29 +45,6 @@ pub enum FaultKind {
     Step,
 }
 
-impl FaultKind {
-    /// Returns a short name for reports.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Kill => "kill",
-            Self::Pause => "pause",
-            Self::Partition => "partition",
-            Self::Network => "network",
-            Self::Agent => "agent",
-            Self::Executor => "executor",
-            Self::Master => "master",
-            Self::Drain => "drain",
-            Self::Command => "command",
-            Self::Disk => "disk",
-            Self::Clock => "clock",
-            Self::Upgrade => "upgrade",
-            Self::Store => "store",
-            Self::Step => "step",
-        }
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum What {

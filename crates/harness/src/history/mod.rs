@@ -77,6 +77,14 @@ impl History {
         }
     }
 
+    /// Returns the values that `pick` finds in the entries, in their order.
+    pub(crate) fn pick<'a, T>(
+        &'a self,
+        mut pick: impl FnMut(&'a What) -> Option<T>,
+    ) -> impl Iterator<Item = T> {
+        self.entries.iter().filter_map(move |it| pick(&it.what))
+    }
+
     /// Returns the faults with their times and nodes.
     pub fn faults(&self) -> impl Iterator<Item = (Millis, FaultKind, &[u64])> {
         self.entries.iter().filter_map(|entry| match &entry.what {
@@ -87,7 +95,7 @@ impl History {
 
     /// Returns the faults that the scenario has left out, each with the reason.
     pub fn left_out(&self) -> impl Iterator<Item = &str> {
-        self.entries.iter().filter_map(|entry| match &entry.what {
+        self.pick(|what| match what {
             What::LeftOut { text } => Some(text.as_str()),
             _ => None,
         })

@@ -4,7 +4,7 @@ use std::{
     fs::File,
     io::Write,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -12,6 +12,7 @@ use anyhow::{Context, Result};
 use tokio::time::Instant;
 
 use super::{Entry, Millis, What};
+use crate::locks::locked;
 
 /// Receives entries from all parts of the harness. Cheap to clone.
 #[derive(Clone)]
@@ -64,7 +65,7 @@ impl Recorder {
 
     /// Adds an entry.
     pub fn note(&self, what: What) {
-        let mut written = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = locked(&self.shared);
         // The clock is read under the lock, so that entries are ordered by time.
         let at = self.now();
         if self.loud {
@@ -87,54 +88,48 @@ impl Recorder {
     }
 
     fn say(&self, at: Millis, what: &What) {
-        let seconds = (at - self.epoch) as f64 / 1000.0;
-        match what {
+        let text = match what {
             What::Fault { text, .. }
             | What::Healed { text }
             | What::Measured { text }
-            | What::Aimed { text } => {
-                eprintln!("  {seconds:8.2} s  {text}");
-            }
+            | What::Aimed { text } => text.clone(),
             What::NotRecovered { text } | What::BadlyRecovered { text } => {
-                eprintln!("  {seconds:8.2} s  NOT RECOVERED: {text}")
+                format!("NOT RECOVERED: {text}")
             }
-            What::StoodStill { text } => eprintln!("  {seconds:8.2} s  DID NOT CONTINUE: {text}"),
+            What::StoodStill { text } => format!("DID NOT CONTINUE: {text}"),
             What::Unavailable {
                 node,
                 operation,
                 text,
-            } => {
-                eprintln!("  {seconds:8.2} s  UNAVAILABLE through node {node}: {operation}: {text}")
-            }
+            } => format!("UNAVAILABLE through node {node}: {operation}: {text}"),
             What::ProjectWork {
                 operation,
                 error: Some(error),
                 ..
-            } => eprintln!("  {seconds:8.2} s  FAILED: {operation}: {error}"),
+            } => format!("FAILED: {operation}: {error}"),
             What::WentOn { after_ms } => {
-                eprintln!(
-                    "  {seconds:8.2} s  a run of the lost region ended elsewhere after {after_ms} ms"
-                );
+                format!("a run of the lost region ended elsewhere after {after_ms} ms")
             }
             What::Down {
                 node,
                 by_itself: true,
-            } => eprintln!("  {seconds:8.2} s  node {node} ended by itself"),
-            _ => {}
-        }
+            } => format!("node {node} ended by itself"),
+            _ => return,
+        };
+        eprintln!("  {:8.2} s  {text}", (at - self.epoch) as f64 / 1000.0);
     }
 
     /// Counts the entries that satisfy a condition.
     #[must_use]
     pub fn count(&self, like: impl Fn(&What) -> bool) -> usize {
-        let written = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = locked(&self.shared);
         let entries = written.entries.iter();
         entries.filter(|entry| like(&entry.what)).count()
     }
 
     /// Returns the description of the newest fault.
     pub(crate) fn last_fault(&self) -> String {
-        let written = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = locked(&self.shared);
         let text = written
             .entries
             .iter()
@@ -149,8 +144,7 @@ impl Recorder {
     /// Returns all entries.
     #[must_use]
     pub fn entries(&self) -> Vec<Entry> {
-        let written = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
-        written.entries.clone()
+        locked(&self.shared).entries.clone()
     }
 }
 

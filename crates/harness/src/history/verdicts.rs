@@ -8,6 +8,8 @@ use meson_protocol::survival::{rows, weaknesses};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
+use crate::names::variant_name;
+
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Verdicts {
     /// Empty: the cluster is not the copy of a configuration.
@@ -171,24 +173,13 @@ pub struct Doubt {
     pub name: String,
     /// With the remedy.
     pub text: String,
-    #[serde(skip)]
-    pub fails: Fails,
 }
 
 impl Doubt {
-    pub(crate) fn new(kind: &str, step: &str, fails: Fails, text: impl Into<String>) -> Self {
+    pub(crate) fn new(kind: &str, step: &str, text: impl Into<String>) -> Self {
         let (name, text) = (finding_name(kind, step), text.into());
-        Self { name, text, fails }
+        Self { name, text }
     }
-}
-
-/// When a doubt gives the exit code 3. A test that has passed in an earlier release must not fail without `--strict`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fails {
-    Always,
-    /// Also with `--strict`.
-    IfQuick,
-    IfStrict,
 }
 
 /// In JSON, `unclear` has these, and `doubts` only their texts.
@@ -331,8 +322,7 @@ impl Mistake {
     /// Returns its name for `--accept`.
     #[must_use]
     pub fn name(&self) -> String {
-        let kind = serde_json::json!(self.kind);
-        finding_name(kind.as_str().unwrap_or_default(), &self.step)
+        finding_name(&variant_name(self.kind), &self.step)
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) use self::{
     automation::{Automated, is_automated},
     probe::{BadInput, minority},
     project::{Terminal, Work},
-    stream::{Load, LoadPlan},
+    stream::Load,
     submit::Submitter,
     workload::{BALLAST, BATCH, SEARCH, SWEEP, TRAININGS, at_home},
 };

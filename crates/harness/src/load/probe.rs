@@ -46,6 +46,7 @@ impl BadInput {
         };
         let runs = format!("{url}/v1/runs");
         let post = |body: Vec<u8>| submitter.http.post(&runs, body, ANSWER * 5);
+        let get = |url: String| async move { submitter.http.get(&url).await };
         let answer: Option<Answer> = match self {
             Self::HalfJson => post(b"{\"definition\": {\"nam".to_vec()).await.ok(),
             Self::UnknownField => post(b"{\"definitoin\": {}}".to_vec()).await.ok(),
@@ -59,24 +60,9 @@ impl BadInput {
                 let text = String::from_utf8_lossy(&body).replace("\"traces\":", "\"tracks\":");
                 post(text.into_bytes()).await.ok()
             }
-            Self::BadId => {
-                submitter
-                    .http
-                    .get(&format!("{url}/v1/runs/not%20an%20id"))
-                    .await
-            }
-            Self::NoSuchRun => {
-                submitter
-                    .http
-                    .get(&format!("{url}/v1/runs/no-such-run"))
-                    .await
-            }
-            Self::BadCursor => {
-                submitter
-                    .http
-                    .get(&format!("{url}/v1/runs?limit=many"))
-                    .await
-            }
+            Self::BadId => get(format!("{runs}/not%20an%20id")).await,
+            Self::NoSuchRun => get(format!("{runs}/no-such-run")).await,
+            Self::BadCursor => get(format!("{runs}?limit=many")).await,
         };
         submitter.recorder.note(What::BadInput {
             node,

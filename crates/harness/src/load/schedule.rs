@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use meson_core::definition::{Automation, Definition, FORMAT, Node, NodeKind, Step, StepKind};
+use meson_core::definition::{Automation, Definition, FORMAT_1, Node, NodeKind, Step, StepKind};
 use meson_core::ids::NodeId;
 use meson_core::schedule::{Overlap, Schedule, Times};
 use meson_core::units;
@@ -35,7 +35,8 @@ pub fn request() -> DeployWorkflow {
         ..Automation::default()
     };
     let definition = Definition {
-        format: FORMAT,
+        // The coordinators may run the previous release.
+        format: FORMAT_1,
         name: SCHEDULED.to_owned(),
         doc: String::new(),
         params: Vec::new(),
@@ -52,6 +53,8 @@ pub fn request() -> DeployWorkflow {
         root: NodeId(0),
     };
     DeployWorkflow {
+        code: Default::default(),
+        tags: Default::default(),
         definition,
         bundle: None,
         note: String::new(),

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use tokio::{
 };
 
 use super::{BadInput, Submitter};
+use crate::{locks::locked, settings::LoadSettings};
 
 /// One of this many requests is invalid.
 const BAD_EVERY: u64 = 7;
@@ -22,17 +23,8 @@ const BAD_EVERY: u64 = 7;
 /// Interval between two checks which runs are still active.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Amount of load.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LoadPlan {
-    pub(crate) runs_per_second: f64,
-    pub(crate) most_open: usize,
-    pub(crate) seed: u64,
-}
-
 /// A running load.
 pub(crate) struct Load {
-    submitter: Submitter,
     stop: watch::Sender<bool>,
     tasks: JoinSet<()>,
 }
@@ -40,22 +32,16 @@ pub(crate) struct Load {
 /// Runs that may still be active, and whether they were acknowledged.
 type Open = Arc<Mutex<BTreeMap<String, bool>>>;
 
-fn locked(open: &Open) -> std::sync::MutexGuard<'_, BTreeMap<String, bool>> {
-    open.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Load {
-    pub(crate) fn start(submitter: &Submitter, plan: LoadPlan) -> Self {
+    pub(crate) fn start(submitter: &Submitter, plan: LoadSettings, seed: u64) -> Self {
         let (stop, stopped) = watch::channel(false);
         let open = Open::default();
         let mut tasks = JoinSet::new();
-        tasks.spawn(submit_all(submitter.clone(), plan, open.clone(), stopped));
-        tasks.spawn(look(submitter.clone(), open.clone(), plan.most_open));
-        Self {
-            submitter: submitter.clone(),
-            stop,
-            tasks,
-        }
+        let most_open = plan.most_open;
+        let all = submit_all(submitter.clone(), plan, seed, open.clone(), stopped);
+        tasks.spawn(all);
+        tasks.spawn(look(submitter.clone(), open, most_open));
+        Self { stop, tasks }
     }
 
     /// Submits no new runs. Returns when each submitted run was acknowledged or given up.
@@ -64,19 +50,16 @@ impl Load {
         // The submitting task is the first of the two to end.
         let _ = self.tasks.join_next().await;
     }
-
-    pub(crate) fn submitter(&self) -> &Submitter {
-        &self.submitter
-    }
 }
 
 async fn submit_all(
     submitter: Submitter,
-    plan: LoadPlan,
+    plan: LoadSettings,
+    seed: u64,
     open: Open,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let mut random = StdRng::seed_from_u64(plan.seed);
+    let mut random = StdRng::seed_from_u64(seed);
     let mut ticks = interval(Duration::from_secs_f64(1.0 / plan.runs_per_second));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut under_way = JoinSet::new();
@@ -94,7 +77,7 @@ async fn submit_all(
         }
         number += 1;
         let workflow = &chosen[random.random_range(0..chosen.len())];
-        let number_text = format!("{:x}x{number}", plan.seed);
+        let number_text = format!("{seed:x}x{number}");
         let run = submitter.workload.run_id(workflow, &number_text);
         locked(&open).insert(run.clone(), false);
         let mut order = nodes.clone();
@@ -130,15 +113,11 @@ async fn look(submitter: Submitter, open: Open, most: usize) {
         if before.len() <= most / 2 {
             continue;
         }
-        for url in submitter.directory.nodes.values() {
-            let url = format!("{url}/v1/runs?state=running&partial=true&limit=1000");
-            let answer = submitter.http.get_within(&url, CHECK_INTERVAL * 12).await;
-            let Some(page) = answer.and_then(|answer| answer.json::<Page<RunSummary>>()) else {
-                continue;
-            };
+        let path = "/v1/runs?state=running&partial=true&limit=1000";
+        let page: Option<Page<RunSummary>> = submitter.read(path, CHECK_INTERVAL * 12).await;
+        if let Some(page) = page {
             let is_listed = |run: &str| page.items.iter().any(|it| it.id.as_str() == run);
             locked(&open).retain(|run, _| before.get(run) != Some(&true) || is_listed(run));
-            break;
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use meson_core::ids::RunId;
 use meson_protocol::api::{Page, RunSummary, SubmitRun};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -105,23 +106,21 @@ impl Submitter {
     }
 
     async fn running(&self) -> Option<Page<RunSummary>> {
-        for url in self.directory.nodes.values() {
-            let url = format!("{url}/v1/runs?state=running&limit=100");
-            let answer = self.http.get_within(&url, ANSWER).await;
-            if let Some(page) = answer.and_then(|answer| answer.json()) {
-                return Some(page);
-            }
-        }
-        None
+        self.read("/v1/runs?state=running&limit=100", ANSWER).await
     }
 
     /// Returns the state of a run, from any node.
     pub(crate) async fn state(&self, run: &str) -> Option<String> {
+        let found: Value = self.read(&format!("/v1/runs/{run}"), ANSWER).await?;
+        found["state"].as_str().map(str::to_owned)
+    }
+
+    /// Returns the first valid answer of any node. Each node has the time `limit`.
+    pub(super) async fn read<T: DeserializeOwned>(&self, path: &str, limit: Duration) -> Option<T> {
         for url in self.directory.nodes.values() {
-            let url = format!("{url}/v1/runs/{run}");
-            let answer = self.http.get_within(&url, ANSWER).await;
-            if let Some(found) = answer.and_then(|answer| answer.json::<Value>()) {
-                return found["state"].as_str().map(str::to_owned);
+            let answer = self.http.get_within(&format!("{url}{path}"), limit).await;
+            if let Some(found) = answer.and_then(|answer| answer.json()) {
+                return Some(found);
             }
         }
         None

@@ -7,11 +7,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use meson_core::definition::{Definition, Replication};
+use meson_core::definition::Definition;
 use meson_dsl::{Memory, Options, compile};
 use meson_protocol::api::RunAccepted;
 
 use crate::cluster::{Directory, Http};
+use crate::names::variant_name;
 
 /// This workflow is large. It is only submitted if its name is given.
 pub(crate) const SWEEP: &str = "sweep";
@@ -103,6 +104,14 @@ impl Workload {
         })
     }
 
+    /// Sends the workflows in the format that coordinators of the previous release read.
+    #[must_use]
+    pub fn in_format_1(mut self) -> Self {
+        let definitions = Arc::make_mut(&mut self.definitions).values_mut();
+        definitions.for_each(|it| it.set_format(meson_core::definition::FORMAT_1));
+        self
+    }
+
     /// Compiles one workflow, which is much faster.
     #[cfg(test)]
     pub(crate) fn only(name: &str) -> Definition {
@@ -162,10 +171,7 @@ impl Workload {
             if definition.region.is_empty() {
                 continue;
             }
-            let reach = match definition.replication {
-                Replication::Regional => "regional",
-                Replication::Global => "global",
-            };
+            let reach = variant_name(definition.replication);
             let (name, region) = (&definition.name, &definition.region);
             let path = format!("/v1/run-id?workflow={name}&region={region}&replication={reach}");
             let mut id = None;
@@ -283,6 +289,8 @@ pub fn compile_text(text: &str) -> Result<Definition> {
 
 #[cfg(test)]
 mod tests {
+    use meson_core::definition::Replication;
+
     use super::*;
 
     #[test]

@@ -11,6 +11,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
+use crate::check::replicas::differences;
 use crate::cluster::{Answer, Directory, Http, Leaders};
 use crate::history::{ArtifactAtEnd, Effect, End, Replica, RunAtEnd, TaskAtEnd};
 use crate::load::{DATA, SCHEDULED, is_automated};
@@ -352,12 +353,7 @@ impl Asker<'_> {
 
 /// Returns whether all copies of each shard are equal.
 fn same(replicas: &[Replica]) -> bool {
-    replicas.iter().all(|one| {
-        replicas
-            .iter()
-            .filter(|other| other.shard == one.shard)
-            .all(|other| (other.applied, &other.digest) == (one.applied, &one.digest))
-    })
+    differences(replicas).is_empty()
 }
 
 fn is_alive(state: &str) -> bool {

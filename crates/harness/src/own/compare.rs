@@ -210,7 +210,7 @@ impl Comparison {
         self.differences.is_empty() && self.unclear.len() == self.random().count()
     }
 
-    /// Both forms of an unclear result give the verdict "unclear". Without `--strict`, only the first fails a test.
+    /// Both forms of an unclear result give the verdict "unclear".
     pub(super) fn likeness(&self) -> Likeness {
         match (self.differences.len(), self.same, self.unclear.len()) {
             (1.., ..) => Likeness::Differs,

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
 use tokio::process::Command;
 
 use super::shell::{self, Exit};
+use crate::locks::locked;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -46,10 +47,6 @@ impl Comparer {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A command that fails for one file and itself cannot read such files, so its exit code proves nothing.
     pub(super) async fn compare(&self, expected: &Path, found: &Path) -> Result<Answer> {
         Ok(match self.ask([expected, expected]).await? {
@@ -66,8 +63,8 @@ impl Comparer {
         let hung = Answer::Unknown(format!(
             "the command of --compare does not end within {seconds} s; correct it, or raise --workflow-limit"
         ));
-        let known = self.known().answers.get(&files).cloned();
-        if known.is_some() || self.known().has_hung {
+        let known = locked(&self.known).answers.get(&files).cloned();
+        if known.is_some() || locked(&self.known).has_hung {
             return Ok(known.unwrap_or(hung));
         }
         let mut command = Command::new("sh");
@@ -79,11 +76,11 @@ impl Comparer {
                 "the command of --compare ends with {status}{lines}"
             )),
             (Exit::Hung, _) => {
-                self.known().has_hung = true;
+                locked(&self.known).has_hung = true;
                 hung
             }
         };
-        self.known().answers.insert(files, answer.clone());
+        locked(&self.known).answers.insert(files, answer.clone());
         Ok(answer)
     }
 }

@@ -6,7 +6,7 @@ use meson_core::text::readable_shell_word;
 
 use super::aim::{Habits, Place};
 use super::compare::{Comparison, Files, Unclear, Why};
-use crate::history::verdicts::{Doubt, Fails, Likeness, Reaction, WorkflowVerdict};
+use crate::history::verdicts::{Doubt, Likeness, Reaction, WorkflowVerdict};
 use crate::settings::OwnWorkflows;
 
 /// The results that a sentence names.
@@ -19,13 +19,13 @@ pub(super) fn of_faults(verdict: &WorkflowVerdict, habits: &Habits) -> Vec<Doubt
     let hits = Vec::from_iter(verdict.trials.iter().flat_map(|it| &it.hits));
     if hits.is_empty() {
         let text = "no step was interrupted; choose parameters with which the steps run";
-        return vec![Doubt::new("not_interrupted", "", Fails::IfQuick, text)];
+        return vec![Doubt::new("not_interrupted", "", text)];
     }
     let mut doubts = Vec::new();
     let has_compared = verdict.trials.iter().any(|it| it.compared > 0);
     if !has_compared && !verdict.not_comparable.is_empty() {
         let text = "all results differ even without a fault; set all seeds";
-        doubts.push(Doubt::new("all_random", "", Fails::IfQuick, text));
+        doubts.push(Doubt::new("all_random", "", text));
     }
     for (place, habit) in habits {
         let own = Vec::from_iter(hits.iter().filter(|it| it.step == place.to_string()));
@@ -37,17 +37,15 @@ pub(super) fn of_faults(verdict: &WorkflowVerdict, habits: &Habits) -> Vec<Doubt
                 .trials
                 .iter()
                 .any(|it| it.has_passed_check.is_some());
-        let (kind, fails, text) = match () {
+        let (kind, text) = match () {
             () if own.is_empty() => continue,
             () if habit.has_state && habit.saves == 0 && !has_resumed => (
                 "never_commits",
-                Fails::IfQuick,
                 "writes to its checkpoint folder, but never commits it, so it restarts after each fault; call meson.checkpoint() after each \
                  save, or test an unchanged script with --resume in place of --checkpoint",
             ),
             () if habit.resumes && habit.saves == 0 => (
                 "never_saves",
-                Fails::Always,
                 "should resume by itself, but the test has seen no save: after a restart, it reads no file that it has written; let it save in \
                  its working directory, and load from there",
             ),
@@ -57,13 +55,12 @@ pub(super) fn of_faults(verdict: &WorkflowVerdict, habits: &Habits) -> Vec<Doubt
             {
                 (
                     "no_results",
-                    Fails::IfStrict,
                     "resumes, but has no result to compare; return its model, log a curve, or add --check",
                 )
             }
             () => continue,
         };
-        doubts.push(Doubt::new(kind, step, fails, format!("step {step} {text}")));
+        doubts.push(Doubt::new(kind, step, format!("step {step} {text}")));
     }
     doubts
 }
@@ -101,7 +98,7 @@ pub(super) fn of_results(
             text.push_str("\nlook at both versions, or give the test a command that compares them, with --compare COMMAND");
         }
         text.push_str(&ignoring(&unreadable, "only if they do not matter"));
-        doubts.push(Doubt::new("unreadable", step, Fails::Always, text));
+        doubts.push(Doubt::new("unreadable", step, text));
     }
     if has_resumed && !others.is_empty() {
         let with = |why: Why| {
@@ -129,15 +126,7 @@ pub(super) fn of_results(
             }
         }
         text.push_str(&ignoring(&others, "if they do not matter, like a duration"));
-        let is_most = all
-            .iter()
-            .any(|it| it.likeness() == Likeness::NotComparable);
-        let fails = if is_most {
-            Fails::IfQuick
-        } else {
-            Fails::IfStrict
-        };
-        doubts.push(Doubt::new("not_compared", step, fails, text));
+        doubts.push(Doubt::new("not_compared", step, text));
     }
     doubts
 }

@@ -14,7 +14,7 @@ use super::ignored;
 use super::results::{Curve, Left, Results};
 use super::session::{Ending, Session};
 use super::subject::is_of_user;
-use crate::history::verdicts::{Doubt, Fails, Mistake, MistakeKind, Plot, WorkflowVerdict};
+use crate::history::verdicts::{Doubt, Mistake, MistakeKind, Plot, WorkflowVerdict};
 use crate::history::{What, slowness};
 
 const MOST_PLOTS: usize = 12;
@@ -159,12 +159,7 @@ impl Reference {
         if let Ending::Hung { at, .. } = ending
             && let Some(excuse) = slowness::excuse(&session.recorder.entries(), *at)
         {
-            verdict.doubt(Doubt::new(
-                "slow_machine",
-                "",
-                Fails::Always,
-                format!("{text}\n{excuse}"),
-            ));
+            verdict.doubt(Doubt::new("slow_machine", "", format!("{text}\n{excuse}")));
             return None;
         }
         let remedy = self.remedy(&step, causes::REPEATABLE);
@@ -180,7 +175,7 @@ impl Reference {
     /// Returns the `usual` remedy, unless the step is a dynamic function.
     pub(super) fn remedy(&self, step: &str, usual: &str) -> String {
         let step = self.definition.step_named(step);
-        let is_function = step.is_some_and(|(_, it)| it.options.dynamic);
+        let is_function = step.is_some_and(|(_, it)| it.dynamic.is_some());
         if is_function { causes::REPLAY } else { usual }.to_owned()
     }
 

@@ -98,6 +98,11 @@ impl FileUse {
         saves
     }
 
+    pub(super) fn has_loaded(&self, written: &Pattern) -> bool {
+        // A script can rename a whole folder.
+        self.loaded.iter().any(|file| file.starts_with(written))
+    }
+
     /// Returns the files that have the state of a script. `restarted` has got the files of this attempt.
     ///
     /// A script may also skip the files that exist, or ignore them. Then these are the files that it writes repeatedly.
@@ -106,8 +111,7 @@ impl FileUse {
         for (pattern, _) in &self.writes {
             *counts.entry(pattern).or_default() += 1;
         }
-        // A script can rename a whole folder.
-        let is_loaded = |it: &Pattern| restarted.loaded.iter().any(|file| file.starts_with(it));
+        let is_loaded = |it: &Pattern| restarted.has_loaded(it);
         let has_loaded = counts.keys().any(|it| is_loaded(it));
         counts.retain(|it, count| {
             if has_loaded {

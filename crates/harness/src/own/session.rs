@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -17,6 +17,7 @@ use super::subject::{Mesonctl, Subject};
 use crate::cluster::{Directory, Http, run_id};
 use crate::history::verdicts::RunEnd;
 use crate::history::{Millis, Recorder, What};
+use crate::locks::locked;
 use crate::observe::Asker;
 use crate::settings::OwnWorkflows;
 use crate::waiting::repeat;
@@ -96,9 +97,7 @@ impl Session {
 
     /// Returns the working directories of all attempts whose moments the test has seen.
     pub(super) fn work_folders(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.work_folders
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        locked(&self.work_folders)
     }
 
     pub(super) fn asker(&self) -> Asker<'_> {
@@ -162,7 +161,9 @@ impl Session {
                 if ["succeeded", "failed", "cancelled", "stuck"].contains(&run.state.as_str()) {
                     return run;
                 }
-                let open = |it: &&StepView| it.kind == "approval" && it.state == "running";
+                let open = |it: &&StepView| {
+                    it.program == meson_core::definition::Program::Approval && it.state == "running"
+                };
                 for step in run.steps.iter().filter(open) {
                     if let Err(error) = self.approve(&run.id, &step.name).await
                         && shown.insert(step.name.clone())

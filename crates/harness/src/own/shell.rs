@@ -1,8 +1,7 @@
 //! Runs the commands of `--check` and `--compare`.
 
-use std::fs::File;
 use std::path::Path;
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -25,12 +24,7 @@ pub(super) async fn run(
     log: &Path,
     limit: Duration,
 ) -> Result<(Exit, String)> {
-    let output = File::create(log)?;
-    command
-        .stdin(Stdio::null())
-        .stdout(output.try_clone()?)
-        .stderr(output);
-    let (mut child, _group) = ProcessGroup::spawn(command)?;
+    let (mut child, _group) = ProcessGroup::spawn(command, log)?;
     let exit = match timeout(limit, child.wait()).await {
         Ok(status) => Exit::Status(status?),
         Err(_) => Exit::Hung,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
-use meson_core::definition::{Definition, PYTHON_ENVIRONMENT, PYTHON_PROBE, Step};
+use meson_core::definition::{self, Definition, PYTHON_ENVIRONMENT, PYTHON_PROBE, Step};
 use meson_launcher::free_ports;
 use serde::Deserialize;
 use tokio::io::AsyncWriteExt;
@@ -154,7 +154,7 @@ impl Subject {
     /// Returns whether a step may resume by itself.
     pub(crate) fn resumes(&self, own: &OwnWorkflows) -> bool {
         let mut steps = self.definition.iter().flat_map(Definition::steps);
-        own.resumes || steps.any(|(_, it)| it.options.resumes || it.options.dynamic)
+        own.resumes || steps.any(|(_, it)| it.options.resumes || it.dynamic.is_some())
     }
 
     /// Returns whether a run can have more than one step or iteration.
@@ -178,6 +178,8 @@ pub(super) fn installs_packages(step: &str) -> bool {
 
 /// Returns false for a step that Meson has added to install packages or to pass on a value.
 pub(super) fn is_of_user(step: &Step) -> bool {
-    !installs_packages(&step.name)
-        && !["return", "choice", "round", "store"].contains(&step.function.as_str())
+    !matches!(
+        step.command(),
+        Some(definition::Command::Install(_) | definition::Command::Passing(_))
+    )
 }

@@ -1,8 +1,7 @@
 //! Packets on their way in one direction: a bounded queue, ordered by time of arrival.
 
 use std::{
-    cmp::Reverse,
-    collections::BinaryHeap,
+    collections::BTreeMap,
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
@@ -31,36 +30,12 @@ impl Rules {
     }
 }
 
-/// A packet and its receiver.
-struct Packet<T> {
-    due: Instant,
-    number: u64,
-    to: T,
-    bytes: Bytes,
-}
-
-impl<T> PartialEq for Packet<T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.number == other.number
-    }
-}
-impl<T> Eq for Packet<T> {}
-impl<T> PartialOrd for Packet<T> {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-impl<T> Ord for Packet<T> {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.due, self.number).cmp(&(other.due, other.number))
-    }
-}
-
 /// One direction.
 pub(crate) struct Lane<T> {
     rules: Rules,
     random: StdRng,
-    under_way: BinaryHeap<Reverse<Packet<T>>>,
+    /// The packets with their receivers, by their time of arrival and their number.
+    under_way: BTreeMap<(Instant, u64), (T, Bytes)>,
     number: u64,
     /// Arrival of the last packet that must not be overtaken.
     last: Option<Instant>,
@@ -71,7 +46,7 @@ impl<T: Clone> Lane<T> {
         Self {
             rules,
             random,
-            under_way: BinaryHeap::new(),
+            under_way: BTreeMap::new(),
             number: 0,
             last: None,
         }
@@ -98,25 +73,20 @@ impl<T: Clone> Lane<T> {
             self.last = Some(due);
         }
         self.number += 1;
-        self.under_way.push(Reverse(Packet {
-            due,
-            number: self.number,
-            to,
-            bytes,
-        }));
+        self.under_way.insert((due, self.number), (to, bytes));
     }
 
     /// Returns when the next packet arrives.
     pub(crate) fn next_due(&self) -> Option<Instant> {
-        self.under_way.peek().map(|Reverse(packet)| packet.due)
+        self.under_way.keys().next().map(|(due, _)| *due)
     }
 
     /// Returns a packet that has arrived. Packets that were on their way during a cut are lost.
     pub(crate) fn arrived(&mut self, now: Instant) -> Option<(T, Bytes)> {
         while self.next_due().is_some_and(|due| due <= now) {
-            let Reverse(packet) = self.under_way.pop()?;
+            let (_, packet) = self.under_way.pop_first()?;
             if !self.rules.get().cut {
-                return Some((packet.to, packet.bytes));
+                return Some(packet);
             }
         }
         None

@@ -22,17 +22,15 @@ mod timer;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, SocketAddr},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
 use anyhow::{Context, Result};
-use tokio::{
-    task::{AbortHandle, JoinSet},
-    time::sleep,
-};
+use tokio::{task::JoinSet, time::sleep};
 
 use self::{lane::Rules, link::Link};
+use crate::locks::locked;
 
 pub use self::shape::Shape;
 
@@ -41,12 +39,11 @@ pub type Node = u64;
 
 /// The network between the nodes of a cluster. Dropping it ends all links.
 pub struct Network {
-    nodes: Vec<Node>,
     rules: BTreeMap<(Node, Node), Rules>,
     sockets: BTreeMap<(Node, Node), SocketAddr>,
     /// The state of each direction without faults: its distance.
     whole: Mutex<BTreeMap<(Node, Node), Shape>>,
-    flapping: Mutex<Vec<AbortHandle>>,
+    flapping: Mutex<JoinSet<()>>,
     links: JoinSet<()>,
 }
 
@@ -60,19 +57,20 @@ impl Network {
         nodes: &BTreeMap<Node, SocketAddr>,
         seed: u64,
     ) -> Result<Self> {
+        let mut rules = BTreeMap::new();
+        for from in nodes.keys() {
+            for to in nodes.keys().filter(|to| *to != from) {
+                rules.insert((*from, *to), Rules::default());
+            }
+        }
         let mut network = Self {
-            nodes: nodes.keys().copied().collect(),
-            rules: BTreeMap::new(),
+            rules,
             sockets: BTreeMap::new(),
             whole: Mutex::default(),
             flapping: Mutex::default(),
             links: JoinSet::new(),
         };
-        let pairs: Vec<(Node, Node)> = network.pairs().collect();
-        for pair in &pairs {
-            network.rules.insert(*pair, Rules::default());
-        }
-        for (from, to) in pairs {
+        for (from, to) in Vec::from_iter(network.pairs()) {
             let socket = link::open_socket(host.into())
                 .await
                 .context("open a socket of the proxy")?;
@@ -94,12 +92,7 @@ impl Network {
     }
 
     fn pairs(&self) -> impl Iterator<Item = (Node, Node)> + '_ {
-        self.nodes.iter().flat_map(|from| {
-            self.nodes
-                .iter()
-                .filter(move |to| *to != from)
-                .map(move |to| (*from, *to))
-        })
+        self.rules.keys().copied()
     }
 
     fn rules_of(&self, from: Node, to: Node) -> Rules {
@@ -156,14 +149,13 @@ impl Network {
     /// Sets the distance between two nodes in both directions.
     pub fn distance(&self, one: Node, other: Node, shape: Shape) {
         for (from, to) in [(one, other), (other, one)] {
-            let mut whole = self.whole.lock().unwrap_or_else(PoisonError::into_inner);
-            whole.insert((from, to), shape);
+            locked(&self.whole).insert((from, to), shape);
             self.shape(from, to, shape);
         }
     }
 
     fn whole_shape(&self, from: Node, to: Node) -> Shape {
-        let whole = self.whole.lock().unwrap_or_else(PoisonError::into_inner);
+        let whole = locked(&self.whole);
         whole.get(&(from, to)).copied().unwrap_or_default()
     }
 
@@ -174,7 +166,7 @@ impl Network {
             .filter(|(from, to)| *from == node || *to == node)
             .map(|(from, to)| (self.rules_of(from, to), self.whole_shape(from, to)))
             .collect();
-        let task = tokio::spawn(async move {
+        locked(&self.flapping).spawn(async move {
             loop {
                 for (rules, _) in &directions {
                     rules.set(Shape::CUT);
@@ -186,16 +178,11 @@ impl Network {
                 sleep(up).await;
             }
         });
-        let mut flapping = self.flapping.lock().unwrap_or_else(PoisonError::into_inner);
-        flapping.push(task.abort_handle());
     }
 
     /// Removes all faults. Distances stay.
     pub fn heal(&self) {
-        let mut flapping = self.flapping.lock().unwrap_or_else(PoisonError::into_inner);
-        for task in flapping.drain(..) {
-            task.abort();
-        }
+        locked(&self.flapping).abort_all();
         for (from, to) in self.pairs() {
             self.shape(from, to, self.whole_shape(from, to));
         }
@@ -204,21 +191,8 @@ impl Network {
     /// Returns the pairs of nodes of which the first cannot reach the second.
     #[must_use]
     pub fn cuts(&self) -> BTreeSet<(Node, Node)> {
-        self.pairs()
-            .filter(|pair| self.rules.get(pair).is_some_and(|rules| rules.get().cut))
-            .collect()
-    }
-}
-
-impl Drop for Network {
-    fn drop(&mut self) {
-        let flapping = self
-            .flapping
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner);
-        for task in flapping.drain(..) {
-            task.abort();
-        }
+        let cut = self.rules.iter().filter(|(_, rules)| rules.get().cut);
+        cut.map(|(pair, _)| *pair).collect()
     }
 }
 

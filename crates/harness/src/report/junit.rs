@@ -113,7 +113,7 @@ fn of_promises(outcome: &Outcome) -> Cases {
             Mark::Unseen => Verdict::Skipped("not tested".to_owned()),
             Mark::Unclear => Verdict::Skipped("unclear: this machine was too slow".to_owned()),
             Mark::Broken => {
-                let broken = outcome.violations.iter().filter(|it| it.promise == promise);
+                let broken = outcome.violations_of(promise);
                 Verdict::Failed(
                     Vec::from_iter(BTreeSet::from_iter(broken.map(ToString::to_string))).join("\n"),
                 )
@@ -121,7 +121,7 @@ fn of_promises(outcome: &Outcome) -> Cases {
         };
         (promise.text().to_owned(), verdict)
     };
-    Promise::ALL.map(case).into()
+    Promise::all().map(case).collect()
 }
 
 fn suite(name: &str, cases: &Cases) -> String {

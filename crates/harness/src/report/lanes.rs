@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::latency::millis;
+use super::latency::{event_times, millis};
 use crate::history::verdicts::Verdicts;
 use crate::history::{FaultKind, History, Millis, RunAtEnd, What};
+use crate::names::variant_name;
 
 /// Further runs of the user have no lane of their own.
 const MOST_OWN_RUNS: usize = 40;
@@ -54,7 +55,7 @@ pub(super) fn node(history: &History, node: u64) -> Vec<Bar> {
             }
             What::Healed { .. } => {
                 if let Some((from, kind, text)) = hit.take() {
-                    bars.push(bar(from, entry.at, kind.name(), text));
+                    bars.push(bar(from, entry.at, &variant_name(kind), text));
                 }
             }
             _ => {}
@@ -64,7 +65,7 @@ pub(super) fn node(history: &History, node: u64) -> Vec<Bar> {
         bars.push(bar(from, last, "up", format!("node {node}")));
     }
     if let Some((from, kind, text)) = hit {
-        bars.push(bar(from, last, kind.name(), text));
+        bars.push(bar(from, last, &variant_name(kind), text));
     }
     // Faults are drawn on top of the running periods.
     bars.sort_by_key(|bar| (bar.class != "up", bar.from.max(first)));
@@ -105,13 +106,10 @@ pub(super) fn shard(history: &History, shard: u16) -> Vec<Bar> {
 
 /// Returns a lane with the attempts of each of the user's runs, and its name.
 pub(super) fn own_runs(history: &History, verdicts: &Verdicts) -> Vec<(String, Vec<Bar>)> {
-    let own = history
-        .entries
-        .iter()
-        .filter_map(|entry| match &entry.what {
-            What::OwnRun { run } => history.end.runs.get_key_value(run),
-            _ => None,
-        });
+    let own = history.pick(|what| match what {
+        What::OwnRun { run } => history.end.runs.get_key_value(run),
+        _ => None,
+    });
     let lane = |(id, run): (&String, &RunAtEnd)| {
         let mut trials = verdicts.workflows.iter().flat_map(|it| &it.trials);
         let name = match trials.find(|it| it.run == *id) {
@@ -163,11 +161,7 @@ pub(super) fn runs(history: &History, broken: &[&str]) -> Vec<Vec<Bar>> {
         .runs
         .iter()
         .filter_map(|(id, run)| {
-            let times: Vec<Millis> = run
-                .events
-                .iter()
-                .filter_map(|it| millis(&it.time))
-                .collect();
+            let times = event_times(run);
             let (from, to) = (*times.first()?, *times.last()?);
             let to = if run.state == "running" { last } else { to };
             let class = if broken.contains(&id.as_str()) {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{FaultKind, History, Millis, Moment, What};
+use meson_core::units::Timestamp;
+
+use crate::history::{FaultKind, History, Millis, Moment, RunAtEnd, What};
 
 /// Milliseconds from a kill until the interrupted runs continued.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,11 +70,7 @@ pub fn standstill(history: &History) -> Standstill {
             {
                 continue;
             }
-            let times: Vec<Millis> = run
-                .events
-                .iter()
-                .filter_map(|it| millis(&it.time))
-                .collect();
+            let times = event_times(run);
             if times.first().is_none_or(|first| *first > at) {
                 continue;
             }
@@ -115,32 +113,18 @@ pub(super) fn leaders_at(history: &History, at: Millis) -> BTreeMap<u16, u64> {
 
 /// Converts `2026-11-25T06:10:47.123Z` to milliseconds since 1970.
 pub(super) fn millis(text: &str) -> Option<Millis> {
-    let number = |from: usize, to: usize| text.get(from..to)?.parse::<u64>().ok();
-    let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
-    let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);
-    let fraction: String = text
-        .get(20..)?
-        .chars()
-        .take_while(char::is_ascii_digit)
-        .chain("000".chars())
-        .take(3)
-        .collect();
-    // Days from civil: a year begins in March, so that the leap day is its last day.
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    let days = year * 365 + year / 4 - year / 100 + year / 400 + (month * 153 + 2) / 5 + day - 1;
-    let days = days.checked_sub(719_468)?;
-    let seconds = ((days * 24 + hour) * 60 + minute) * 60 + second;
-    Some(seconds * 1_000 + fraction.parse::<u64>().ok()?)
+    Some(text.parse::<Timestamp>().ok()?.0)
+}
+
+/// Returns the times of a run's events.
+pub(super) fn event_times(run: &RunAtEnd) -> Vec<Millis> {
+    let times = run.events.iter().filter_map(|it| millis(&it.time));
+    times.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use meson_core::units::Timestamp;
 
     #[test]
     fn timestamps_of_the_api_are_parsed() {

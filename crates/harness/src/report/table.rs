@@ -116,8 +116,7 @@ fn times(outcomes: &[Outcome]) -> String {
 
 fn measured(outcomes: &[Outcome]) -> impl Iterator<Item = (&Outcome, &str)> {
     outcomes.iter().flat_map(|outcome| {
-        let entries = outcome.history.entries.iter();
-        entries.filter_map(move |entry| match &entry.what {
+        outcome.history.pick(move |what| match what {
             What::Measured { text } => Some((outcome, text.as_str())),
             _ => None,
         })
@@ -126,22 +125,7 @@ fn measured(outcomes: &[Outcome]) -> impl Iterator<Item = (&Outcome, &str)> {
 
 fn promises(outcomes: &[Outcome]) -> String {
     let mut text = String::new();
-    for promise in Promise::ALL {
-        let broken: Vec<String> = outcomes
-            .iter()
-            .flat_map(|outcome| {
-                let broken = outcome
-                    .violations
-                    .iter()
-                    .filter(|one| one.promise == promise);
-                broken.map(|one| {
-                    format!(
-                        "{}: {}: {}",
-                        outcome.history.scenario, one.subject, one.text
-                    )
-                })
-            })
-            .collect();
+    for promise in Promise::all() {
         let evidence: usize = outcomes
             .iter()
             .map(|outcome| promise.evidence(&outcome.history))
@@ -166,16 +150,20 @@ fn promises(outcomes: &[Outcome]) -> String {
         for reason in untested {
             text.push_str(&format!("          not tested: {reason}\n"));
         }
-        for one in &broken {
-            text.push_str(&format!("          {one}\n"));
+        for outcome in outcomes {
+            let scenario = &outcome.history.scenario;
+            for one in outcome.violations_of(promise) {
+                let (subject, problem) = (&one.subject, &one.text);
+                text.push_str(&format!("          {scenario}: {subject}: {problem}\n"));
+            }
         }
     }
     text
 }
 
 fn recoveries(history: &History) -> Distribution {
-    let times = history.entries.iter().filter_map(|entry| match entry.what {
-        What::Recovered { after_ms } => Some(after_ms),
+    let times = history.pick(|what| match what {
+        What::Recovered { after_ms } => Some(*after_ms),
         _ => None,
     });
     Distribution::of(times.collect())

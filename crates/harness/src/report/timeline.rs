@@ -78,12 +78,12 @@ fn write_page(page: &mut String, outcome: &Outcome, command: &str) -> std::fmt::
     page.push_str("<h2>What happened</h2>");
     if history.scenario != QUICK {
         let proves = Scenario::named(&history.scenario)
-            .map_or("the faults of an operator", Scenario::proves);
+            .map_or("the faults of an operator".to_owned(), Scenario::proves);
         write!(
             page,
             "<p class=\"sub\">{}: {}.</p>",
             escape(&history.scenario),
-            escape(proves)
+            escape(&proves)
         )?;
         write_facts(page, outcome)?;
     }
@@ -264,12 +264,7 @@ fn write_marks(
 
 fn write_promises(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
     page.push_str("<h2>Meson's promises</h2><table>");
-    for promise in Promise::ALL {
-        let broken: Vec<_> = outcome
-            .violations
-            .iter()
-            .filter(|violation| violation.promise == promise)
-            .collect();
+    for promise in Promise::all() {
         let evidence = promise.evidence(&outcome.history);
         let (class, word) =
             match promise.mark(std::iter::once((&outcome.history, &outcome.violations[..]))) {
@@ -288,7 +283,7 @@ fn write_promises(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
         for reason in promise.untested(&outcome.history) {
             write!(page, "<br>not tested: {}", escape(reason))?;
         }
-        for violation in broken {
+        for violation in outcome.violations_of(promise) {
             write!(
                 page,
                 "<br><code>{}: {}</code>",

@@ -22,7 +22,7 @@ pub(crate) fn headline(outcomes: &[Outcome]) -> String {
         .iter()
         .any(|it| !it.verdicts.layout.is_empty() || !it.verdicts.workflows.is_empty());
     let of_user = match mistakes {
-        0 if outcomes.iter().any(|it| it.is_unclear(true)) => {
+        0 if outcomes.iter().any(Outcome::is_unclear) => {
             "The test found no mistake, but its verdict is unclear. ".to_owned()
         }
         0 if !merged(outcomes).accepted().is_empty() => {

@@ -19,7 +19,7 @@ use tokio::{
 use super::stage::Stage;
 use crate::{
     cluster::Reading,
-    history::{FaultKind, What},
+    history::What,
     load::{SWEEP, Submitter},
 };
 
@@ -45,13 +45,11 @@ pub(super) async fn long_absence(stage: &mut Stage) -> Result<()> {
 
     let wanted = stage.settings.absence_events;
     let text = format!("SIGKILL for node {node}, which misses {wanted} events or more");
-    stage.fault(FaultKind::Kill, &[node], text);
-    stage.cluster.kill_node(node).await?;
+    stage.kill(&[node], text).await?;
     let without = phase(stage, node, wanted as f64).await?;
 
     let missed = committed(stage, node).await;
-    stage.cluster.start_node(node)?;
-    stage.healed(format!("node {node} was started again"));
+    stage.start_again(node)?;
     let begun = Instant::now();
     let start = reading(stage, node).await?;
     let kept = start.sum("meson_log_kept_entries", "");
@@ -147,9 +145,7 @@ async fn reading(stage: &Stage, away: u64) -> Result<Reading> {
 }
 
 async fn replicas(stage: &Stage, node: u64) -> Option<ReplicasView> {
-    let url = stage.submitter.directory.nodes.get(&node)?;
-    let url = format!("{url}/v1/cluster/replicas");
-    stage.submitter.http.get(&url).await?.json()
+    stage.get(node, "/v1/cluster/replicas").await.ok()
 }
 
 /// Returns the last committed position of each shard, as the remaining nodes see it.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use meson_protocol::api::{PoolView, RunDetail};
-use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::stage::Stage;
@@ -17,20 +16,16 @@ pub(super) async fn broken_agent(stage: &mut Stage) -> Result<()> {
     stage.fault(FaultKind::Agent, &[], "agent 1 cannot create sandboxes");
     let obstacle = stage.cluster.break_agent(1).await?;
     let run = format!("{CROWD}-{}", stage.round);
-    let is_accepted = stage
-        .submitter
-        .submit(&run, CROWD, &stage.others(&[]))
-        .await?;
-    ensure!(is_accepted, "no node accepts the run {run}");
+    stage.submit(&run, CROWD).await?;
     let (deadline, mut is_named) = (Instant::now() + LIMIT, false);
     let ended = loop {
         ensure!(Instant::now() < deadline, "the run {run} does not end");
         stage.pass(Duration::from_millis(500)).await?;
-        let pools: Vec<PoolView> = read(stage, "pools").await.unwrap_or_default();
+        let pools: Vec<PoolView> = stage.get(1, "/v1/pools").await.unwrap_or_default();
         is_named |= pools
             .iter()
             .any(|it| it.remarks.concat().contains("agent-1 is set aside"));
-        let detail: Option<RunDetail> = read(stage, &format!("runs/{run}")).await;
+        let detail: Option<RunDetail> = stage.get(1, &format!("/v1/runs/{run}")).await.ok();
         if let Some(detail) = detail.filter(|it| it.run.finished_at.is_some()) {
             break detail.run;
         }
@@ -44,14 +39,4 @@ pub(super) async fn broken_agent(stage: &mut Stage) -> Result<()> {
     std::fs::remove_file(obstacle)?;
     stage.healed("agent 1 can create sandboxes again");
     Ok(())
-}
-
-async fn read<T: DeserializeOwned>(stage: &Stage, path: &str) -> Option<T> {
-    let url = stage.submitter.directory.nodes.values().next()?;
-    stage
-        .submitter
-        .http
-        .get(&format!("{url}/v1/{path}"))
-        .await?
-        .json()
 }

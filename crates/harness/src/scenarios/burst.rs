@@ -7,7 +7,7 @@ use meson_protocol::api::{PoolView, SubmitRun};
 use tokio::time::Instant;
 
 use super::stage::Stage;
-use crate::{cluster::Answer, history::FaultKind, load::compile_text, settings::Settings};
+use crate::{cluster::Answer, load::compile_text, settings::Settings};
 
 const MAX_LOAD: usize = 5_000;
 /// The burst ends after this number of refused runs.
@@ -37,8 +37,7 @@ pub(super) async fn burst(stage: &mut Stage) -> Result<()> {
         "SIGKILL for node {node} with the broker, while {} sweeps wait",
         crowd.len()
     );
-    stage.fault(FaultKind::Kill, &[node], text);
-    stage.cluster.kill_node(node).await?;
+    stage.kill(&[node], text).await?;
     small_runs_succeed(stage, "during").await?;
     stage.cluster.start_node(node)?;
     small_runs_succeed(stage, "after").await?;
@@ -82,13 +81,11 @@ async fn overload(stage: &mut Stage) -> Result<Vec<String>> {
 }
 
 async fn small_runs_succeed(stage: &mut Stage, phase: &str) -> Result<()> {
-    let (submitter, nodes) = (stage.submitter.clone(), stage.others(&[]));
     let deadline = deadline(stage);
     for number in 0..SMALL_RUNS {
         let run = format!("pair-{}-{phase}-{number}", stage.round);
-        let is_accepted = submitter.submit(&run, "pair", &nodes).await?;
-        ensure!(is_accepted, "no node accepts the run {run}");
-        while submitter.state(&run).await.as_deref() != Some("succeeded") {
+        stage.submit(&run, "pair").await?;
+        while stage.submitter.state(&run).await.as_deref() != Some("succeeded") {
             ensure!(
                 Instant::now() < deadline,
                 "the run {run} does not succeed while the queue is long"

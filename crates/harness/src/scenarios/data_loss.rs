@@ -8,7 +8,6 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use meson_core::definition::Replication;
 use meson_protocol::api::{ClusterView, ReplicasView};
-use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::stage::Stage;
@@ -70,11 +69,9 @@ pub(super) async fn data_loss(stage: &mut Stage) -> Result<()> {
         let [old, intact, former] = ["old", "intact", "former"].map(|it| data.with_extension(it));
         if damage == Damage::OldCopy {
             let text = format!("SIGKILL for node {node}, to copy its data");
-            stage.fault(FaultKind::Kill, &[node], text);
-            stage.cluster.kill_node(node).await?;
+            stage.kill(&[node], text).await?;
             replace(&old, &data)?;
-            stage.cluster.start_node(node)?;
-            stage.healed(format!("node {node} was started again"));
+            stage.start_again(node)?;
             stage.cluster.wait_healthy(node, limit).await?;
         }
         stage.hold().await?;
@@ -92,8 +89,7 @@ pub(super) async fn data_loss(stage: &mut Stage) -> Result<()> {
             Damage::FormerFolder => replace(&data, &former)?,
         }
         stage.hold().await?;
-        stage.cluster.start_node(node)?;
-        stage.healed(format!("node {node} was started again"));
+        stage.start_again(node)?;
         let began = Instant::now();
         let returned = wait_for_return(stage, node, &before, damage).await;
         match returned.and_then(|it| it.kept_data(&before, damage, &journal)) {
@@ -136,8 +132,8 @@ struct State {
 
 impl State {
     async fn of(stage: &Stage, node: u64) -> Result<Self> {
-        let replicas: ReplicasView = get(stage, node, "/v1/cluster/replicas").await?;
-        let cluster: ClusterView = get(stage, node, "/v1/cluster").await?;
+        let replicas: ReplicasView = stage.get(node, "/v1/cluster/replicas").await?;
+        let cluster: ClusterView = stage.get(node, "/v1/cluster").await?;
         let own = cluster.nodes.into_iter().find(|it| it.id == node);
         let mut set_aside = BTreeSet::new();
         for file in files(&stage.cluster.data(node).join(SET_ASIDE))? {
@@ -168,13 +164,6 @@ impl State {
         }
         Ok(self)
     }
-}
-
-async fn get<T: DeserializeOwned>(stage: &Stage, node: u64, path: &str) -> Result<T> {
-    let url = format!("{}{path}", stage.submitter.directory.nodes[&node]);
-    let answer = stage.submitter.http.get(&url).await;
-    let answer = answer.with_context(|| format!("{url} does not answer"))?;
-    answer.json().with_context(|| answer.text())
 }
 
 async fn wait_for_return(

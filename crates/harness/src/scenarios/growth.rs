@@ -165,15 +165,10 @@ async fn disturb(stage: &mut Stage, before: &[u64]) -> Result<u32> {
                 stage.cluster.running()
             };
             let node = stage.one_of(&nodes).context("no node runs")?;
-            stage.fault(
-                FaultKind::Kill,
-                &[node],
-                format!("SIGKILL for node {node} during \"{}\"", change.current),
-            );
-            stage.cluster.kill_node(node).await?;
+            let text = format!("SIGKILL for node {node} during \"{}\"", change.current);
+            stage.kill(&[node], text).await?;
             stage.hold().await?;
-            stage.cluster.start_node(node)?;
-            stage.healed(format!("node {node} was started again"));
+            stage.start_again(node)?;
             (kills, killed_at) = (kills + 1, Some(change.done));
         }
         stage.pass(CHECK_INTERVAL).await?;
@@ -184,15 +179,8 @@ async fn disturb(stage: &mut Stage, before: &[u64]) -> Result<u32> {
 /// Returns the change that is in progress. Asks the newest node first, because the oldest ones leave.
 async fn progress(stage: &Stage) -> Result<Option<ShapeProgress>> {
     let ask = async || {
-        let submitter = &stage.submitter;
         for node in stage.cluster.present().iter().rev() {
-            let url = format!("{}/v1/cluster/shape", submitter.directory.nodes[node]);
-            if let Some(view) = submitter
-                .http
-                .get(&url)
-                .await
-                .and_then(|it| it.json::<ShapeView>())
-            {
+            if let Ok(view) = stage.get::<ShapeView>(*node, "/v1/cluster/shape").await {
                 return Ok(view.change);
             }
         }

@@ -98,19 +98,13 @@ async fn try_part(stage: &mut Stage, part: &Prediction) -> Result<()> {
 async fn compare(stage: &Stage, part: &Prediction) -> Result<()> {
     let (http, nodes) = (&stage.submitter.http, &stage.submitter.directory.nodes);
     for (node, url) in nodes.iter().filter(|(it, _)| !part.nodes.contains(it)) {
-        let get = async |path: &str| http.get(&format!("{url}{path}")).await;
         let silent = || format!("node {node} does not answer");
-        let view: ClusterView = get("/v1/cluster")
-            .await
-            .and_then(|it| it.json())
-            .with_context(silent)?;
-        let pools: Vec<PoolView> = get("/v1/pools")
-            .await
-            .and_then(|it| it.json())
-            .with_context(silent)?;
-        let works = get("/v1/workflows")
-            .await
-            .is_some_and(|it| it.status == 200);
+        let view = stage.get(*node, "/v1/cluster").await;
+        let view: ClusterView = view.ok().with_context(silent)?;
+        let pools = stage.get(*node, "/v1/pools").await;
+        let pools: Vec<PoolView> = pools.ok().with_context(silent)?;
+        let workflows = http.get(&format!("{url}/v1/workflows")).await;
+        let works = workflows.is_some_and(|it| it.status == 200);
         let sorted = |mut names: Vec<String>| {
             names.sort();
             names

@@ -36,6 +36,7 @@ mod upgrades;
 mod upkeep;
 mod workers;
 
+use clap::ValueEnum;
 use meson_core::definition::Replication;
 
 use crate::cluster::{SilentSockets, SyncDelay};
@@ -47,100 +48,106 @@ pub(crate) use self::run::{QUICK, save};
 
 const ONE_REGION: &str = "the cluster has only one region";
 
-/// A scenario.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "`proves` describes each scenario")]
+/// A scenario. The comment of each is the text of [`Self::proves`], which the user sees.
+///
+/// Its number is a part of the seed of its load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
+    /// SIGKILL for the coordinator that leads most shards: the others take over its runs, which continue
     LeaderKill,
+    /// SIGKILL for any coordinator, sometimes again while it starts: a follower may fail at any time
     RandomKill,
+    /// SIGKILL for all coordinators at once: acknowledged runs are on disk and continue after the restart
     KillAll,
+    /// the leader ends in silence, and its connections stay open: the others take over its runs, which continue
     PowerCut,
+    /// SIGSTOP for the leader, SIGCONT after its successor was elected: the old leader changes nothing
     Pause,
+    /// a coordinator's clock is changed by seconds or hours, and corrected: timeouts and retries are not affected
     ClockJump,
+    /// a minority is cut off: the majority continues, the minority accepts nothing and returns no old data
     PartitionHalves,
+    /// one direction between the leader and others is cut: the cluster continues
     OneWay,
+    /// the leader is cut off and comes back: it acknowledges nothing in the meantime, and the tasks of its broker are adopted
     IsolateLeader,
+    /// a node is reachable only at times: it does not depose working leaders
     Flapping,
+    /// packets are lost, duplicated, delayed and reordered: the cluster is slower, but correct
     Lossy,
+    /// any of the five scenarios above in turn
     Partitions,
+    /// SIGKILL for a Mesos agent, every other time with everything that runs on it: steps are adopted, or repeated without using their retries
     AgentKill,
+    /// SIGKILL for executors: their steps are repeated without using their retries, and no process is left
     ExecutorKill,
-    MasterRestart,
+    /// an agent of a full pool cannot start executors: it is set aside, and no run fails
+    BrokenAgent = 39,
+    /// SIGKILL for the Mesos master: brokers subscribe again with their old id, and reconcile
+    MasterRestart = 14,
+    /// a coordinator's disk is full: it stops without losing data, and continues when there is space
     DiskFull,
+    /// large runs fill all disks: new runs are refused, no coordinator stops, and deletions free the space
     DisksFill,
+    /// SIGKILL for a follower, which is started again after 100,000 missed events: it catches up while the others continue
     LongAbsence,
+    /// the same with short logs: it catches up from snapshots
     PurgedAbsence,
+    /// different short faults in turn: no fault has an effect on the next one
     Mixed,
+    /// a region is cut off, killed, or loses its pools: its global runs go on elsewhere, steps with several regions run in another one, the
+    /// rest waits
     Regions,
+    /// all coordinators are upgraded one after the other, and downgraded again: replicas stay equal
     Upgrade,
+    /// steps run on Kubernetes, while its API server does not answer, its node is drained, or the leader is killed: they continue, or are
+    /// repeated without using their retries
     Kubernetes,
+    /// SIGKILL for an S3 server, the leader and executors in turn, while steps exchange large folders and the retention runs: artifacts and
+    /// logs stay whole, and no step runs again because of a transfer
     Store,
+    /// SIGKILL for the leader, executors, an agent and all coordinators in turn, while tasks run several attempts: each attempt starts once,
+    /// and gets only its own result
     Workers,
+    /// one owner queues steps until its runs are refused, then SIGKILL for the node of the broker: refused runs do not exist, and small runs
+    /// of another owner succeed
     Burst,
+    /// each of three rounds replaces one of the first coordinators by a new one, while steps exchange large folders: new nodes can join, and
+    /// artifacts and logs stay whole
     Replace,
+    /// SIGKILL for the steps, executors, agents and coordinators of a training and of a gang, often during a save: no committed checkpoint is
+    /// lost, and the weights are those of an undisturbed training
     Training,
+    /// SIGKILL for the leader of a search, once in 50 trials: no score or decision is lost or changed, and the result is the best trial
     Search,
+    /// each loss in the table of availability in turn: work that does not need the lost part goes on
     Failovers,
+    /// a node is drained: its shards and brokers move, and all work goes on
     Drain,
+    /// all coordinators are restarted one after the other: all work goes on
     RollingRestart,
+    /// SIGKILL for a majority: the others are not ready, and everything continues after the restart
     MajorityKill,
+    /// the syncs of the leader do not return: it gives up its shards, reports why, and returns later
     DiskStall,
+    /// syncs take 5 s on the leader, and every other time on all nodes: shards move only if that helps
     DiskSlow,
+    /// the coordinators cannot reach a pool: its steps continue, and other pools work
     PoolCut,
+    /// the coordinators cannot reach the store: steps without artifacts go on, and nothing is lost
     StoreCut,
+    /// new nodes continue from an older backup: trainings go on, and no log shows a lost execution
     Restore,
+    /// one node of the previous release grows to three regions and retires the first, with SIGKILL during each change: no run is lost or
+    /// doubled, a training goes on, and old artifacts can be read
     Growth,
-    BrokenAgent,
-    DataLoss,
+    /// each node in turn is restarted with empty, damaged or old data: it repairs itself, and deletes nothing
+    DataLoss = 40,
+    /// one of each kind of node, zone, region, store and pool is lost, also a fatal one: exactly the predicted work stops
     Layout,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 42] = [
-        Self::LeaderKill,
-        Self::RandomKill,
-        Self::KillAll,
-        Self::PowerCut,
-        Self::Pause,
-        Self::ClockJump,
-        Self::PartitionHalves,
-        Self::OneWay,
-        Self::IsolateLeader,
-        Self::Flapping,
-        Self::Lossy,
-        Self::Partitions,
-        Self::AgentKill,
-        Self::ExecutorKill,
-        Self::BrokenAgent,
-        Self::MasterRestart,
-        Self::DiskFull,
-        Self::DisksFill,
-        Self::LongAbsence,
-        Self::PurgedAbsence,
-        Self::Mixed,
-        Self::Regions,
-        Self::Upgrade,
-        Self::Kubernetes,
-        Self::Store,
-        Self::Workers,
-        Self::Burst,
-        Self::Replace,
-        Self::Training,
-        Self::Search,
-        Self::Failovers,
-        Self::Drain,
-        Self::RollingRestart,
-        Self::MajorityKill,
-        Self::DiskStall,
-        Self::DiskSlow,
-        Self::PoolCut,
-        Self::StoreCut,
-        Self::Restore,
-        Self::Growth,
-        Self::DataLoss,
-        Self::Layout,
-    ];
-
     /// The faults of [`Self::Failovers`], in their order.
     const FAILOVERS: [Self; 11] = [
         Self::Drain,
@@ -165,193 +172,50 @@ impl Scenario {
         Self::Lossy,
     ];
 
+    /// The faults of [`Self::Mixed`]. It has no long absences, and no faults that need a small disk, separate clocks or
+    /// distant regions from the start.
+    const MIXED: [Self; 18] = [
+        Self::LeaderKill,
+        Self::RandomKill,
+        Self::KillAll,
+        Self::Pause,
+        Self::PartitionHalves,
+        Self::OneWay,
+        Self::IsolateLeader,
+        Self::Flapping,
+        Self::Lossy,
+        Self::AgentKill,
+        Self::ExecutorKill,
+        Self::MasterRestart,
+        Self::Drain,
+        Self::RollingRestart,
+        Self::MajorityKill,
+        Self::DiskStall,
+        Self::PoolCut,
+        Self::StoreCut,
+    ];
+
     /// Returns the name on the command line.
     #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::LeaderKill => "leader-kill",
-            Self::RandomKill => "random-kill",
-            Self::KillAll => "kill-all",
-            Self::PowerCut => "power-cut",
-            Self::Pause => "pause",
-            Self::ClockJump => "clock-jump",
-            Self::PartitionHalves => "partition-halves",
-            Self::OneWay => "one-way",
-            Self::IsolateLeader => "isolate-leader",
-            Self::Flapping => "flapping",
-            Self::Lossy => "lossy",
-            Self::Partitions => "partitions",
-            Self::AgentKill => "agent-kill",
-            Self::ExecutorKill => "executor-kill",
-            Self::BrokenAgent => "broken-agent",
-            Self::MasterRestart => "master-restart",
-            Self::DiskFull => "disk-full",
-            Self::DisksFill => "disks-fill",
-            Self::LongAbsence => "long-absence",
-            Self::PurgedAbsence => "purged-absence",
-            Self::Mixed => "mixed",
-            Self::Regions => "regions",
-            Self::Upgrade => "upgrade",
-            Self::Kubernetes => "kubernetes",
-            Self::Store => "store",
-            Self::Workers => "workers",
-            Self::Burst => "burst",
-            Self::Replace => "replace",
-            Self::Training => "training",
-            Self::Search => "search",
-            Self::Failovers => "failovers",
-            Self::Drain => "drain",
-            Self::RollingRestart => "rolling-restart",
-            Self::MajorityKill => "majority-kill",
-            Self::DiskStall => "disk-stall",
-            Self::DiskSlow => "disk-slow",
-            Self::PoolCut => "pool-cut",
-            Self::StoreCut => "store-cut",
-            Self::Restore => "restore",
-            Self::Growth => "growth",
-            Self::DataLoss => "data-loss",
-            Self::Layout => "layout",
-        }
+    pub fn name(self) -> String {
+        let value = self.to_possible_value().unwrap_or_default();
+        value.get_name().to_owned()
     }
 
     /// Returns what happens and what it proves.
     #[must_use]
-    pub fn proves(self) -> &'static str {
-        match self {
-            Self::LeaderKill => {
-                "SIGKILL for the coordinator that leads most shards: the others take over its runs, which continue"
-            }
-            Self::RandomKill => {
-                "SIGKILL for any coordinator, sometimes again while it starts: a follower may fail at any time"
-            }
-            Self::KillAll => {
-                "SIGKILL for all coordinators at once: acknowledged runs are on disk and continue after the restart"
-            }
-            Self::PowerCut => {
-                "the leader ends in silence, and its connections stay open: the others take over its runs, which continue"
-            }
-            Self::Pause => {
-                "SIGSTOP for the leader, SIGCONT after its successor was elected: the old leader changes nothing"
-            }
-            Self::ClockJump => {
-                "a coordinator's clock is changed by seconds or hours, and corrected: timeouts and retries are not affected"
-            }
-            Self::PartitionHalves => {
-                "a minority is cut off: the majority continues, the minority accepts nothing and returns no old data"
-            }
-            Self::OneWay => {
-                "one direction between the leader and others is cut: the cluster continues"
-            }
-            Self::IsolateLeader => {
-                "the leader is cut off and comes back: it acknowledges nothing in the meantime, and the tasks of its broker are adopted"
-            }
-            Self::Flapping => {
-                "a node is reachable only at times: it does not depose working leaders"
-            }
-            Self::Lossy => {
-                "packets are lost, duplicated, delayed and reordered: the cluster is slower, but correct"
-            }
-            Self::Partitions => "any of the five scenarios above in turn",
-            Self::AgentKill => {
-                "SIGKILL for a Mesos agent, every other time with everything that runs on it: steps are adopted, or repeated without using their retries"
-            }
-            Self::ExecutorKill => {
-                "SIGKILL for executors: their steps are repeated without using their retries, and no process is left"
-            }
-            Self::BrokenAgent => {
-                "an agent of a full pool cannot start executors: it is set aside, and no run fails"
-            }
-            Self::MasterRestart => {
-                "SIGKILL for the Mesos master: brokers subscribe again with their old id, and reconcile"
-            }
-            Self::DiskFull => {
-                "a coordinator's disk is full: it stops without losing data, and continues when there is space"
-            }
-            Self::DisksFill => {
-                "large runs fill all disks: new runs are refused, no coordinator stops, and deletions free the space"
-            }
-            Self::LongAbsence => {
-                "SIGKILL for a follower, which is started again after 100,000 missed events: it catches up while the others continue"
-            }
-            Self::PurgedAbsence => "the same with short logs: it catches up from snapshots",
-            Self::Mixed => "different short faults in turn: no fault has an effect on the next one",
-            Self::Regions => {
-                "a region is cut off, killed, or loses its pools: \
-                 its global runs go on elsewhere, steps with several regions run in another one, the rest waits"
-            }
-            Self::Upgrade => {
-                "all coordinators are upgraded one after the other, and downgraded again: replicas stay equal"
-            }
-            Self::Kubernetes => {
-                "steps run on Kubernetes, while its API server does not answer, its node is drained, or the leader is \
-                 killed: they continue, or are repeated without using their retries"
-            }
-            Self::Store => {
-                "SIGKILL for an S3 server, the leader and executors in turn, while steps exchange large folders and the \
-                 retention runs: artifacts and logs stay whole, and no step runs again because of a transfer"
-            }
-            Self::Workers => {
-                "SIGKILL for the leader, executors, an agent and all coordinators in turn, while tasks run several \
-                 attempts: each attempt starts once, and gets only its own result"
-            }
-            Self::Burst => {
-                "one owner queues steps until its runs are refused, then SIGKILL for the node of the broker: refused runs \
-                 do not exist, and small runs of another owner succeed"
-            }
-            Self::Replace => {
-                "each of three rounds replaces one of the first coordinators by a new one, while steps exchange large \
-                 folders: new nodes can join, and artifacts and logs stay whole"
-            }
-            Self::Training => {
-                "SIGKILL for the steps, executors, agents and coordinators of a training and of a gang, often during a \
-                 save: no committed checkpoint is lost, and the weights are those of an undisturbed training"
-            }
-            Self::Failovers => {
-                "each loss in the table of availability in turn: work that does not need the lost part goes on"
-            }
-            Self::Layout => {
-                "one of each kind of node, zone, region, store and pool is lost, also a fatal one: exactly the predicted work stops"
-            }
-            Self::Drain => "a node is drained: its shards and brokers move, and all work goes on",
-            Self::RollingRestart => {
-                "all coordinators are restarted one after the other: all work goes on"
-            }
-            Self::MajorityKill => {
-                "SIGKILL for a majority: the others are not ready, and everything continues after the restart"
-            }
-            Self::DiskStall => {
-                "the syncs of the leader do not return: it gives up its shards, reports why, and returns later"
-            }
-            Self::DiskSlow => {
-                "syncs take 5 s on the leader, and every other time on all nodes: shards move only if that helps"
-            }
-            Self::PoolCut => {
-                "the coordinators cannot reach a pool: its steps continue, and other pools work"
-            }
-            Self::StoreCut => {
-                "the coordinators cannot reach the store: steps without artifacts go on, and nothing is lost"
-            }
-            Self::Restore => {
-                "new nodes continue from an older backup: trainings go on, and no log shows a lost execution"
-            }
-            Self::Growth => {
-                "one node of the previous release grows to three regions and retires the first, with SIGKILL during each \
-                 change: no run is lost or doubled, a training goes on, and old artifacts can be read"
-            }
-            Self::DataLoss => {
-                "each node in turn is restarted with empty, damaged or old data: it repairs itself, and deletes nothing"
-            }
-            Self::Search => {
-                "SIGKILL for the leader of a search, once in 50 trials: no score or decision is lost or changed, and \
-                 the result is the best trial"
-            }
-        }
+    pub fn proves(self) -> String {
+        let value = self.to_possible_value().unwrap_or_default();
+        value
+            .get_help()
+            .map(ToString::to_string)
+            .unwrap_or_default()
     }
 
     /// Returns the scenario with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|one| one.name() == name)
+        Self::from_str(name, false).ok()
     }
 
     /// Returns the settings of the scenario. Settings that the operator chose are kept.
@@ -544,42 +408,7 @@ impl Scenario {
         match self {
             Self::Failovers => Some(Self::FAILOVERS.to_vec()),
             Self::Partitions => Some(Self::NETWORK.to_vec()),
-            // A small disk, separate clocks and distant regions must exist from the start. Long absences take
-            // long.
-            Self::Mixed => Some(
-                Self::ALL
-                    .into_iter()
-                    .filter(|one| {
-                        !matches!(
-                            one,
-                            Self::ClockJump
-                                | Self::PowerCut
-                                | Self::Partitions
-                                | Self::Mixed
-                                | Self::Failovers
-                                | Self::Restore
-                                | Self::Growth
-                                | Self::DataLoss
-                                | Self::Layout
-                                | Self::DiskSlow
-                                | Self::DiskFull
-                                | Self::DisksFill
-                                | Self::LongAbsence
-                                | Self::PurgedAbsence
-                                | Self::Regions
-                                | Self::Upgrade
-                                | Self::Kubernetes
-                                | Self::Store
-                                | Self::Workers
-                                | Self::Burst
-                                | Self::BrokenAgent
-                                | Self::Replace
-                                | Self::Training
-                                | Self::Search
-                        )
-                    })
-                    .collect(),
-            ),
+            Self::Mixed => Some(Self::MIXED.to_vec()),
             _ => None,
         }
     }
@@ -700,15 +529,15 @@ mod tests {
 
     #[test]
     fn every_scenario_is_found_by_name() {
-        for scenario in Scenario::ALL {
-            assert_eq!(Scenario::named(scenario.name()), Some(scenario));
+        for &scenario in Scenario::value_variants() {
+            assert_eq!(Scenario::named(&scenario.name()), Some(scenario));
         }
         assert_eq!(Scenario::named("nothing"), None);
     }
 
     #[test]
     fn shipped_timing_is_that_of_the_shipped_files() {
-        for scenario in Scenario::ALL {
+        for &scenario in Scenario::value_variants() {
             let file = match scenario {
                 Scenario::Regions => include_str!("../../../../cluster-config/three-regions.toml"),
                 _ => include_str!("../../../../cluster-config/three-nodes.toml"),

@@ -37,16 +37,10 @@ pub(super) async fn random_kill(stage: &mut Stage) -> Result<()> {
 async fn kill(stage: &mut Stage, node: u64) -> Result<()> {
     stage.has_work(node).await?;
     let leads = stage.cluster.leaders().await.led_by(node);
-    stage.fault(
-        FaultKind::Kill,
-        &[node],
-        format!("SIGKILL for node {node}, which leads {leads} shards"),
-    );
-    stage.cluster.kill_node(node).await?;
+    let text = format!("SIGKILL for node {node}, which leads {leads} shards");
+    stage.kill(&[node], text).await?;
     stage.hold_without(&Loss::of(&[node])).await?;
-    stage.cluster.start_node(node)?;
-    stage.healed(format!("node {node} was started again"));
-    Ok(())
+    stage.start_again(node)
 }
 
 /// Cuts the power of the leader.
@@ -61,18 +55,13 @@ pub(super) async fn power_cut(stage: &mut Stage) -> Result<()> {
     let sockets = stage.cluster.cut_power(node).await?;
     stage.hold_without(&Loss::of(&[node])).await?;
     drop(sockets);
-    stage.cluster.start_node(node)?;
-    stage.healed(format!("node {node} was started again"));
-    Ok(())
+    stage.start_again(node)
 }
 
 /// Kills all nodes.
 pub(super) async fn kill_all(stage: &mut Stage) -> Result<()> {
     let nodes = stage.cluster.running();
-    stage.fault(FaultKind::Kill, &nodes, "SIGKILL for all nodes");
-    for node in &nodes {
-        stage.cluster.kill_node(*node).await?;
-    }
+    stage.kill(&nodes, "SIGKILL for all nodes").await?;
     stage.a_while(1_000).await?;
     for node in &nodes {
         stage.cluster.start_node(*node)?;
@@ -87,14 +76,8 @@ pub(super) async fn majority_kill(stage: &mut Stage) -> Result<()> {
     nodes.shuffle(&mut stage.random);
     nodes.truncate(nodes.len() / 2 + 1);
     nodes.sort_unstable();
-    stage.fault(
-        FaultKind::Kill,
-        &nodes,
-        format!("SIGKILL for a majority: nodes {nodes:?}"),
-    );
-    for node in &nodes {
-        stage.cluster.kill_node(*node).await?;
-    }
+    let text = format!("SIGKILL for a majority: nodes {nodes:?}");
+    stage.kill(&nodes, text).await?;
     stage.hold_without(&Loss::of(&nodes)).await?;
     for node in &nodes {
         stage.cluster.start_node(*node)?;

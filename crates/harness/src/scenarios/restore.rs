@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::stage::Stage;
 use crate::cluster::run_id;
-use crate::history::{FaultKind, What};
+use crate::history::What;
 use crate::waiting::repeat;
 
 /// The output of the step `late` before and after the restore. The second one is shorter, so it cannot cover the first one.
@@ -84,14 +84,8 @@ pub(super) async fn restore(stage: &mut Stage) -> Result<()> {
     print(stage, LINES[0]).await?;
 
     let nodes = stage.cluster.running();
-    stage.fault(
-        FaultKind::Kill,
-        &nodes,
-        "all nodes are lost with their data",
-    );
-    for node in nodes {
-        stage.cluster.kill_node(node).await?;
-    }
+    let text = "all nodes are lost with their data";
+    stage.kill(&nodes, text).await?;
     stage.cluster.restore(&path("backup")).await?;
     stage.healed("new nodes have the data of a backup");
     for error in [print(stage, LINES[1]).await, save(4).await]

@@ -36,15 +36,15 @@ use super::{
 };
 use crate::{
     availability::Prober,
-    check::{Violation, check},
+    check::{Promise, Violation, check},
     cluster::{Cluster, Http},
     history::{
         Automation, End, History, Recorder, What,
         slowness::HostWatch,
         training::{Report, Training},
-        verdicts::{Fails, PartVerdict, Verdicts, WorkflowVerdict},
+        verdicts::{PartVerdict, Verdicts, WorkflowVerdict},
     },
-    load::{Automated, Load, LoadPlan, Submitter, Workload, schedule},
+    load::{Automated, Load, Submitter, Workload, schedule},
     observe::{self, Followers},
     own::{Mesonctl, OwnRuns, Session, Subject, examine},
     settings::Settings,
@@ -103,15 +103,15 @@ impl Outcome {
         self.violations.iter().filter(|it| it.is_unclear)
     }
 
-    /// Returns whether a doubt fails the test. With `is_strict`, each one does.
-    pub(crate) fn is_unclear(&self, is_strict: bool) -> bool {
-        let mut doubts = self.verdicts.workflows.iter().flat_map(|it| &it.doubts.0);
-        self.late().next().is_some()
-            || doubts.any(|it| match it.fails {
-                Fails::Always => true,
-                Fails::IfQuick => is_strict || self.history.scenario == QUICK,
-                Fails::IfStrict => is_strict,
-            })
+    /// Returns all violations of one promise.
+    pub(crate) fn violations_of(&self, promise: Promise) -> impl Iterator<Item = &Violation> {
+        let all = self.violations.iter();
+        all.filter(move |it| it.promise == promise)
+    }
+
+    pub(crate) fn is_unclear(&self) -> bool {
+        let mut workflows = self.verdicts.workflows.iter();
+        self.late().next().is_some() || workflows.any(|it| !it.doubts.0.is_empty())
     }
 }
 
@@ -167,7 +167,10 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     .await?;
     let http = Http::new()?;
     let directory = cluster.directory();
-    let workload = workload.placed(&http, &directory).await?;
+    let mut workload = workload.placed(&http, &directory).await?;
+    if settings.previous.is_some() {
+        workload = workload.in_format_1();
+    }
     let every = Duration::from_millis(settings.timing.election_min_ms * 2 / 3);
     // A restored cluster uses terms again.
     let watching = (plan.scenario != Scenario::Restore)
@@ -229,14 +232,8 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         automated =
             Some(Automated::start(outside, waiters(plan, &settings), patience, pace).await?);
     }
-    let load = Load::start(
-        &submitter,
-        LoadPlan {
-            runs_per_second: settings.load.runs_per_second,
-            most_open: settings.load.most_open,
-            seed: plan.seed ^ ((plan.scenario as u64) << 32),
-        },
-    );
+    let load_seed = plan.seed ^ ((plan.scenario as u64) << 32);
+    let load = Load::start(&submitter, settings.load.clone(), load_seed);
     let mut stage = Stage {
         cluster,
         random: StdRng::seed_from_u64(plan.seed),
@@ -295,10 +292,10 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         });
     }
     recorder.progress("waiting for the last runs, and reading their histories");
-    let (end, workflows) = end(&mut stage, (load, own), automated, &http, &workload).await?;
+    let (end, workflows) = end(&mut stage, (load, own), automated).await?;
     drop(watching);
     let history = History {
-        scenario: plan.scenario.name().to_owned(),
+        scenario: plan.scenario.name(),
         seed: plan.seed,
         nodes: stage.cluster.members(),
         shards: stage.settings.all_shards(),
@@ -308,15 +305,10 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         is_untraced: false,
     };
     let tried = |loss: Prediction| {
-        let results = history
-            .entries
-            .iter()
-            .filter_map(|entry| match &entry.what {
-                What::PartTried { part, problem } if *part == loss.part() => {
-                    Some(problem.is_none())
-                }
-                _ => None,
-            });
+        let results = history.pick(|what| match what {
+            What::PartTried { part, problem } if *part == loss.part() => Some(problem.is_none()),
+            _ => None,
+        });
         let confirmed = results.min();
         PartVerdict {
             loss,
@@ -405,13 +397,11 @@ async fn end(
     stage: &mut Stage,
     (load, own): (Load, OwnRuns),
     automated: Option<Automated>,
-    http: &Http,
-    workload: &Workload,
 ) -> Result<(End, Vec<WorkflowVerdict>)> {
     let deadline =
         Instant::now() + Duration::from_millis(stage.settings.end_ms) + stage.settings.own.limit;
-    let directory = stage.cluster.directory();
-    let submitter = load.submitter().clone();
+    let submitter = stage.submitter.clone();
+    let (http, directory) = (&submitter.http, &submitter.directory);
     automated.iter().for_each(Automated::stop);
     let ((), verdicts) = tokio::join!(load.stop(), own.stop());
     let verdicts = verdicts?;
@@ -433,7 +423,7 @@ async fn end(
         ..Training::default()
     };
     for run in training.seen.keys() {
-        let outputs = observe::last_outputs(http, &directory, run).await?;
+        let outputs = observe::last_outputs(http, directory, run).await?;
         training.outputs.insert(run.clone(), outputs);
     }
     // A cluster that has not recovered is a finding already, which an error would hide.
@@ -445,8 +435,8 @@ async fn end(
     loop {
         let mut end = observe::fetch(
             http,
-            &directory,
-            workload.definitions(),
+            directory,
+            submitter.workload.definitions(),
             !stage.settings.own.files.is_empty(),
             &members,
         )

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::stage::Stage;
 use crate::{
     history::{
-        FaultKind, What,
+        What,
         training::{Report, beside},
     },
     load::{BATCH, SEARCH},
@@ -40,10 +40,7 @@ pub(super) async fn search(stage: &mut Stage) -> Result<()> {
     }
     let node = stage.leader_of(SEARCH).await?;
     let text = format!("SIGKILL for node {node}, which leads the search, at trial {trial}");
-    stage.fault(FaultKind::Kill, &[node], text);
-    stage.cluster.kill_node(node).await?;
+    stage.kill(&[node], text).await?;
     stage.hold().await?;
-    stage.cluster.start_node(node)?;
-    stage.healed(format!("node {node} was started again"));
-    Ok(())
+    stage.start_again(node)
 }

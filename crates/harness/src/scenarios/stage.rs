@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use meson_protocol::api::{Loss as Prediction, RunDetail};
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -61,6 +62,22 @@ impl Stage {
     /// Records that the fault is over.
     pub(super) fn healed(&self, text: impl Into<String>) {
         self.recorder.note(What::Healed { text: text.into() });
+    }
+
+    /// Records a fault, and sends SIGKILL to these nodes.
+    pub(super) async fn kill(&mut self, nodes: &[u64], text: impl Into<String>) -> Result<()> {
+        self.fault(FaultKind::Kill, nodes, text);
+        for node in nodes {
+            self.cluster.kill_node(*node).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts a node, and records that its fault is over.
+    pub(super) fn start_again(&mut self, node: u64) -> Result<()> {
+        self.cluster.start_node(node)?;
+        self.healed(format!("node {node} was started again"));
+        Ok(())
     }
 
     /// Lets time pass. Restarts processes that end by themselves, as a service manager does.
@@ -194,17 +211,20 @@ impl Stage {
         }
     }
 
+    /// Reads a path from one node.
+    pub(super) async fn get<T: DeserializeOwned>(&self, node: u64, path: &str) -> Result<T> {
+        let url = format!("{}{path}", self.submitter.directory.nodes[&node]);
+        let answer = self.submitter.http.get(&url).await;
+        let answer = answer.with_context(|| format!("{url} does not answer"))?;
+        answer.json().with_context(|| answer.text())
+    }
+
     /// Returns the node that manages a run.
     pub(super) async fn leader_of(&mut self, run: &str) -> Result<u64> {
-        let deadline = self.deadline();
+        let (path, deadline) = (format!("/v1/runs/{run}"), self.deadline());
         while Instant::now() < deadline {
-            for url in self.submitter.directory.nodes.values() {
-                let answer = self
-                    .submitter
-                    .http
-                    .get(&format!("{url}/v1/runs/{run}"))
-                    .await;
-                if let Some(detail) = answer.and_then(|it| it.json::<RunDetail>()) {
+            for node in self.submitter.directory.nodes.keys() {
+                if let Ok(detail) = self.get::<RunDetail>(*node, &path).await {
                     return Ok(detail.coordinator);
                 }
             }
@@ -213,11 +233,18 @@ impl Stage {
         bail!("no node returns the run {run}")
     }
 
+    /// Submits a run to all members in turn. Fails if none accepts it.
+    pub(super) async fn submit(&self, run: &str, workflow: &str) -> Result<()> {
+        let nodes = self.others(&[]);
+        let is_accepted = self.submitter.submit(run, workflow, &nodes).await?;
+        ensure!(is_accepted, "no node accepts the run {run}");
+        Ok(())
+    }
+
     /// Submits a run with the name of its workflow, and follows its events.
     pub(super) async fn start_followed(&mut self, run: &str) -> Result<()> {
+        self.submit(run, run).await?;
         let submitter = &self.submitter;
-        let is_accepted = submitter.submit(run, run, &self.others(&[])).await?;
-        ensure!(is_accepted, "no node accepts the run {run}");
         self.followers
             .follow(&submitter.http, &submitter.directory, run);
         Ok(())

@@ -70,8 +70,7 @@ pub(super) async fn rolling_restart(stage: &mut Stage) -> Result<()> {
         if nodes.last() == Some(&node) {
             stage.hold_without(&Loss::of(&[node])).await?;
         }
-        stage.cluster.start_node(node)?;
-        stage.healed(format!("node {node} was started again"));
+        stage.start_again(node)?;
         // The check after the round reports an unhealthy node.
         if stage.cluster.wait_healthy(node, limit).await.is_err() {
             break;

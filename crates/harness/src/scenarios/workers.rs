@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use tokio::time::Instant;
 
 use super::{
@@ -30,11 +30,7 @@ pub(super) async fn workers(stage: &mut Stage) -> Result<()> {
 
 async fn fill_windows(stage: &mut Stage) -> Result<()> {
     let run = format!("{BURST}-{}", stage.round);
-    let is_accepted = stage
-        .submitter
-        .submit(&run, BURST, &stage.others(&[]))
-        .await?;
-    ensure!(is_accepted, "no node accepts the run {run}");
+    stage.submit(&run, BURST).await?;
     let traces = stage.cluster.directory().traces;
     let deadline = Instant::now() + Duration::from_millis(stage.settings.recover_ms);
     while Instant::now() < deadline

@@ -135,7 +135,7 @@ pub struct OwnWorkflows {
     pub most_kills: u32,
     /// Whether that command resumes by itself.
     pub resumes: bool,
-    /// Whether each doubt fails the test.
+    /// Whether the files of a single step are watched too.
     pub is_strict: bool,
     /// Whether their steps get aimed faults, before the faults of the scenario.
     pub gets_aimed_faults: bool,

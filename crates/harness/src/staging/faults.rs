@@ -1,8 +1,6 @@
 //! The file with the operator's commands, and their execution.
 
-use std::fs::File;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -95,15 +93,10 @@ impl Faults {
 
     /// Runs a command with `sh`. Its output goes to `log`, so that a server which it starts holds no pipe.
     pub(super) async fn run(&self, command: &str, log: &Path) -> Result<()> {
-        let output = File::create(log)?;
         let mut shell = Command::new("sh");
-        shell
-            .args(["-c", command])
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output);
+        shell.args(["-c", command]);
         // Ctrl-C must not interrupt the command that ends a fault.
-        let (mut child, group) = ProcessGroup::spawn(&mut shell)?;
+        let (mut child, group) = ProcessGroup::spawn(&mut shell, log)?;
         let problem =
             match tokio::time::timeout(Duration::from_secs(self.command_limit_s), child.wait())
                 .await

@@ -22,11 +22,11 @@ use crate::cluster::{Directory, Http};
 use crate::history::slowness::HostWatch;
 use crate::history::verdicts::Verdicts;
 use crate::history::{FaultKind, History, Member, Recorder, What};
-use crate::load::{Load, LoadPlan, Submitter, Workload};
+use crate::load::{Load, Submitter, Workload};
 use crate::observe;
 use crate::own::{self, Mesonctl, OwnRuns, Subject, examine};
 use crate::scenarios::{Outcome, save};
-use crate::settings::OwnWorkflows;
+use crate::settings::{LoadSettings, OwnWorkflows};
 use crate::waiting::repeat;
 
 /// These workflows of the load store nothing that a workflow of the cluster could read.
@@ -206,14 +206,12 @@ impl<'a> Session<'a> {
             .keys()
             .for_each(|node| recorder.note(What::Up { node: *node }));
         let _watching = observe::watch(http, directory, recorder, WATCH_EVERY);
-        let load = Load::start(
-            &self.submitter,
-            LoadPlan {
-                runs_per_second: 0.5,
-                most_open: 8,
-                seed: self.seed,
-            },
-        );
+        let light = LoadSettings {
+            runs_per_second: 0.5,
+            most_open: 8,
+            ..LoadSettings::default()
+        };
+        let load = Load::start(&self.submitter, light, self.seed);
 
         let mut done = 0;
         for (round, fault) in (1..=rounds).zip(self.staging.faults.all.iter().cycle()) {

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -25,6 +25,7 @@ use crate::{
             Started,
         },
     },
+    locks::locked,
 };
 
 const FILES: [(&str, &str); 10] = [
@@ -59,8 +60,12 @@ fn compile_all(traces: &Path) -> Result<BTreeMap<&'static str, Definition>> {
         let files = Memory::new()
             .with("traced.star", include_str!("../workflows/traced.star"))
             .with("main.star", text);
-        let compiled = compile(Path::new("main.star"), &files, &Options::default())
+        let mut compiled = compile(Path::new("main.star"), &files, &Options::default())
             .map_err(|error| anyhow!("cannot compile {name}: {}", error.render(false, 100)))?;
+        // The coordinators may run the previous release.
+        compiled
+            .definition
+            .set_format(meson_core::definition::FORMAT_1);
         definitions.insert(name, compiled.definition);
     }
     Ok(definitions)
@@ -98,15 +103,11 @@ impl Users {
         })
     }
 
-    fn known(&self) -> MutexGuard<'_, Automation> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn result(&self, problem: Option<String>) -> Result<Automation> {
         Ok(Automation {
             problem,
             effects: Effect::read(&self.traces)?,
-            ..self.known().clone()
+            ..locked(&self.known).clone()
         })
     }
 
@@ -116,7 +117,7 @@ impl Users {
         let mut last = String::new();
         let mut nodes = self.directory.nodes.values().cycle();
         // Each node gets a share of the requests.
-        nodes.nth(self.known().started.len() % self.directory.nodes.len());
+        nodes.nth(locked(&self.known).started.len() % self.directory.nodes.len());
         for url in nodes.take_while(|_| Instant::now() < deadline) {
             let (url, body) = (format!("{url}/v1/{path}"), serde_json::to_vec(body)?);
             let body = if method == Method::GET {
@@ -186,7 +187,7 @@ impl Users {
     async fn start(&self, path: &str, body: Value, workflow: &str, owner: &str) -> Result<String> {
         let asked_at = self.recorder.now();
         let accepted: RunAccepted = self.call(Method::POST, path, body).await?;
-        self.known().started.push(Started {
+        locked(&self.known).started.push(Started {
             run: accepted.id.to_string(),
             workflow: workflow.to_owned(),
             owner: owner.to_owned(),
@@ -200,7 +201,7 @@ impl Users {
     pub(super) async fn signal(&self, word: &str, receivers: &[&str]) -> Result<()> {
         let body = json!({ "id": word, "values": { "word": word } });
         let sent: SignalSent = self.call(Method::POST, "signals/go", body).await?;
-        self.known().signals.push(Signal {
+        locked(&self.known).signals.push(Signal {
             word: word.to_owned(),
             cause: format!("go/{}", sent.number),
             receivers: receivers.iter().map(|it| (*it).to_owned()).collect(),
@@ -234,7 +235,7 @@ impl Users {
         // 404: an earlier request has deleted it.
         let is_gone = matches!(answer.status, 200 | 404);
         ensure!(is_gone, "cannot delete {run}: {}", answer.text());
-        for started in &mut self.known().started {
+        for started in &mut locked(&self.known).started {
             started.is_deleted |= started.run == run;
         }
         Ok(())
@@ -242,7 +243,7 @@ impl Users {
 
     /// Resumes the run that holds the slot of the queue.
     pub(super) async fn release(&self, holder: &str) -> Result<()> {
-        self.known().released_at = self.recorder.now();
+        locked(&self.known).released_at = self.recorder.now();
         let path = format!("runs/{holder}/resume");
         // If the request is repeated, the run may have ended.
         self.ask(Method::POST, &path, &Value::Null).await?;
@@ -257,7 +258,7 @@ impl Users {
                 runs.extend(self.runs(workflow).await?);
             }
             let is_complete = {
-                let mut known = self.known();
+                let mut known = locked(&self.known);
                 (known.runs, known.read_at) = (runs, self.recorder.now());
                 known.is_complete()
             };

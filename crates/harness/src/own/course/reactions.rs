@@ -101,6 +101,19 @@ impl Course {
         repeated >= self.kills(place).max(2) && !is_expected
     }
 
+    /// Returns the scripts that [got no further](Self::is_stuck), and read none of their saves after a kill.
+    pub(in crate::own) fn without_state(&self) -> impl Iterator<Item = &Place> {
+        let all = self.targets.iter().filter(|(place, target)| {
+            let state = &target.habit.state_files;
+            let later = self.attempts_at(place).skip(1);
+            let mut files = later.filter_map(|it| it.1.files.as_ref()).peekable();
+            self.is_stuck(place)
+                && files.peek().is_some()
+                && files.all(|files| !state.iter().any(|it| files.has_loaded(it)))
+        });
+        all.map(|it| it.0)
+    }
+
     /// Returns a line for each step with checkpoints that was aimed at.
     pub(in crate::own) fn coverage(&self) -> Vec<Coverage> {
         let (repetitions, hits) = (self.repetitions(), self.hits(&[]));

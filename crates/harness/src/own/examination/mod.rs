@@ -22,7 +22,7 @@ use super::session::{Ending, Session};
 use super::subject::Subject;
 use crate::cluster::Cluster;
 use crate::history::slowness;
-use crate::history::verdicts::{Doubt, Fails, Hit, WorkflowVerdict, short_name};
+use crate::history::verdicts::{Doubt, Hit, WorkflowVerdict, short_name};
 
 const NO_SECCOMP: &str = "this system does not allow seccomp filters with a listener";
 const LEFT_OUT: &str = "\n\na command gets no large files, and none that git ignores; if it needs one, add --data PATH";
@@ -239,8 +239,7 @@ impl Examination<'_> {
             for (Place { step, .. }, habit) in habits.iter_mut().filter(|(_, it)| it.resumes) {
                 habit.resumes = false;
                 let text = format!("the test cannot see the saves of step {step}: {NO_SECCOMP}");
-                self.verdict
-                    .doubt(Doubt::new("saves_unseen", step, Fails::Always, text));
+                self.verdict.doubt(Doubt::new("saves_unseen", step, text));
             }
             return;
         };
@@ -250,8 +249,7 @@ impl Examination<'_> {
                 path.display()
             );
             let step = place.split('[').next().unwrap_or_default();
-            self.verdict
-                .doubt(Doubt::new("outside_file", step, Fails::IfStrict, text));
+            self.verdict.doubt(Doubt::new("outside_file", step, text));
         }
     }
 

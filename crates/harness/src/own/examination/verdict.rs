@@ -115,7 +115,7 @@ impl Examination<'_> {
         Ok(())
     }
 
-    /// Blames the steps that had all their checkpoints, and did not load the last one. Returns those that load none.
+    /// Blames the steps that had checkpoints, and did not load the last one. Returns those that load none.
     fn blame_repetitions(
         &mut self,
         reference: &Reference,
@@ -160,6 +160,25 @@ impl Examination<'_> {
                     text: format!("step {place} {text}"),
                     remedy: remedy.to_owned(),
                     step: place.step,
+                });
+            }
+        }
+        for played in played
+            .iter()
+            .filter(|it| it.course.aim() == Some(Aim::Saves))
+        {
+            for place in played
+                .course
+                .without_state()
+                .filter(|it| !reference.is_trial(it))
+            {
+                starting_over.push(place.clone());
+                self.verdict.blame(Mistake {
+                    kind: MistakeKind::CheckpointIgnored,
+                    run: played.run.clone(),
+                    text: format!("step {place} found no checkpoint after a kill between its saves, and restarted from its beginning each time"),
+                    remedy: "delete an old checkpoint only after the next one is complete".to_owned(),
+                    step: place.step.clone(),
                 });
             }
         }
