@@ -6,7 +6,7 @@ import sys
 import textwrap
 import time
 
-from meson.client import path
+from meson._client.client import path
 
 _numbers = itertools.count()
 

@@ -80,6 +80,18 @@ def at_the_same_time() -> None:
 
 
 @workflow
+def with_edges() -> None:
+    with parallel():
+        parts = split("a")
+        first, second = fit.map(parts), check(parts)
+        report([first, second])
+    with parallel():
+        left, right = split("l"), split("r")
+        check([left, right])
+        check.with_options(requirements="requirements.txt")(right)
+
+
+@workflow
 def over_a_list() -> None:
     fit.map(["a", "b"], depth=range(2, 4), max_parallel=8, max_failures="10%")
 

@@ -18,7 +18,7 @@ from reuse_projects import Layout
 from reuse_sources import State
 
 import meson
-from meson.client import Client, path
+from meson._client.client import Client, path
 
 FAILED = "the run fails"
 TIMEOUT_SECONDS = 300

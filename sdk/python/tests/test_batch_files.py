@@ -304,7 +304,7 @@ def test_options_and_dicts_pass_through_a_cluster(project):
             joined = concat(read.map(batches(Path("bare.csv"), 2, header_lines=0)), header_lines=0)
             return show(joined, joined["rows"])
     """)
-    assert result == str([["7", "8", "7"]] * 3)
+    assert result == str((["7", "8", "7"],) * 3)
 
 
 @pytest.mark.parametrize("header", ["gene,24,6,0\n", "gene,0.1,0.5,0.9\n"])

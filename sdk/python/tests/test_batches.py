@@ -257,7 +257,7 @@ def test_tables_arrays_and_lists_pass_through_a_cluster(project):
             parts = [batches(table, size), batches(array, size), batches(texts, 60), batches(range(3), 2)]
             return show(*[concat(double.map(it)) for it in parts])
     """)
-    assert result == "[{'0': 0, '1': 2, '2': 4, '3': 6, '4': 8}, [0, 2, 4, 6, 8], True, [0, 1, 2]]"
+    assert result == "({0: 0, 1: 2, 2: 4, 3: 6, 4: 8}, [0, 2, 4, 6, 8], True, [0, 1, 2])"
 
 
 def test_retries_failures_and_the_cache_work_for_each_batch(project):

@@ -68,7 +68,7 @@ def test_warm_attempts_have_the_files_of_the_import(project):
             return plot.map(range(2), max_parallel=1)
     """
     project.write({"flow.py": f"\n        from meson import step, workflow{code}"})
-    assert project.run("python", "-c", "import flow; print(flow.flow.submit().result)") == str([["dark", True]] * 2)
+    assert project.run("python", "-c", "import flow; print(flow.flow.submit().result)") == str([("dark", True)] * 2)
 
 
 def test_own_class_and_lazy_scan_reach_the_next_step(project):

@@ -21,7 +21,7 @@ _SHOW = """
 definition, bundle, *_ = train.compile()
 for node in definition["nodes"]:
     if "step" in node["kind"]:
-        print(node["kind"]["step"]["kind"]["command"]["argv"][3])
+        print(node["kind"]["step"]["kind"]["command"]["function"]["target"])
 _ = open("bundle", "wb").write(bundle.pack()[1])
 """
 

@@ -130,7 +130,7 @@ def test_artifacts_are_written_to_their_paths(step: Step) -> None:
 def test_an_exception_ends_with_its_place(step: Step) -> None:
     code = "import json\ndef f():\n  return g()\ndef g():\n  return json.loads('{')\n"
     assert step.error(code).startswith("steps.py:5: json.decoder.JSONDecodeError: Expecting property name")
-    assert "meson/call.py" not in step.stderr
+    assert "call.py" not in step.stderr
     assert 'File "steps.py", line 3, in f' in step.stderr
 
 

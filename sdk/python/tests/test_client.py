@@ -7,7 +7,8 @@ from pathlib import Path
 
 import flows
 import pytest
-from meson import MesonError, client
+from meson import MesonError
+from meson._client import client
 
 
 @pytest.fixture(autouse=True)

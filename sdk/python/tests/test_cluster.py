@@ -8,7 +8,7 @@ import pipeline
 import pytest
 from conftest import Cluster
 from meson import MesonError, Run, RunFailed
-from meson.client import ApiError
+from meson._client.client import ApiError
 
 
 @pytest.fixture(autouse=True)

@@ -6,7 +6,7 @@ import pytest
 from test_scripts import fetch, run
 
 import meson
-from meson.client import Client
+from meson._client.client import Client
 
 SHOW = """
 import json, sys, meson
@@ -103,7 +103,7 @@ def test_all_clients_filter_by_the_flags_of_a_long_command(project):
     ids = [run(project, *command, "--lr", rate)[0] for rate in ("1e-2", "0.5")]
     listed = project.run("mesonctl", "runs", "--where", "params.lr > 0.1 && params.max_steps == 7")
     assert ids[1] in listed and ids[0] not in listed
-    assert [it["params.lr"] for it in meson.list_runs("flagged", where="params.lr < 0.1").rows()] == [0.01]
+    assert [it["params.lr"] for it in meson.list_runs("flagged", where="params.lr < 0.1").rows()] == ["1e-2"]
 
 
 def test_schedule_keeps_its_variables_and_names_its_successor(project):

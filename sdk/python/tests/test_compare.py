@@ -51,7 +51,7 @@ def test_commands_differ_in_flags_files_curves_and_code(project, tmp_path_factor
     # The models have the same size, and so have the binary files.
     assert text.count("sha256:") == 4
     assert "+++ empty.py (B)" in text and "-old = 1" in text and "same.py" not in text
-    assert "MESON_WORKDIR" not in text and "+++ definition" in compare(project, second, "--verbose")
+    assert "workdir" not in text and "+++ definition" in compare(project, second, "--verbose")
 
     diff = json.loads(compare(project, second, "--json"))["diff"]
     patch = diff[diff.index("--- train.py") : diff.index("--- weights.txt")]
@@ -125,4 +125,4 @@ def test_explain_folds_the_settings_that_meson_adds(project):
     (failed, _) = json.loads(project.start("mesonctl", "--json", "runs", "--workflow", name).stdout)["items"]
     assert "--verbose shows them" in project.start("mesonctl", "explain", failed["id"]).stdout
     for flags in ([], ["--verbose"], ["--json"]):
-        assert ("MESON_WORKDIR" in project.start("mesonctl", "explain", failed["id"], *flags).stdout) == bool(flags)
+        assert ("workdir" in project.start("mesonctl", "explain", failed["id"], *flags).stdout) == bool(flags)

@@ -16,7 +16,8 @@ from hypothesis import strategies as st
 from project import COMPARE, Project
 
 from meson import checkpoint, checkpoint_dir, for_each, otherwise, parallel, repeat, sequence, step, when, workflow
-from meson.client import Client
+from meson._client.client import Client
+from meson._shipping.project import command_of
 
 
 def examples(number):
@@ -43,8 +44,8 @@ def start(request, monkeypatch):
     def with_option(client, path, body, *more):
         for node in body["definition"]["nodes"] if path == "/v1/runs" and request.param != "forked" else []:
             fields = node["kind"].get("step", {})
-            if "meson.call" in str(fields.get("kind")):
-                fields["env"] = {**fields.get("env", {}), f"MESON_{request.param.upper()}": "1"}
+            if fields and "function" in command_of(fields):
+                fields["options"] = {**fields.get("options", {}), request.param: True}
         return post(client, path, body, *more)
 
     monkeypatch.setattr(Client, "post", with_option)
@@ -241,5 +242,5 @@ def test_layouts_give_the_results_of_a_local_run(cluster, layout, helper, line, 
             (project.folder / f"{folder}{helper}.py").symlink_to(f"{top}/shared.py")
         if package and layout != "namespace":
             project.write({f"{folder}__init__.py": "", folder.replace("inner/", "") + "__init__.py": ""})
-        expected = ["café", package + helper, [2, f"{package}steps"]]
+        expected = ("café", package + helper, (2, f"{package}steps"))
         assert project.run("python", "flow.py", path=path) == str(expected)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from meson.display import Lines
+from meson._client.display import Lines
 
 
 def test_step_that_is_called_again_ends_with_its_totals(capsys: pytest.CaptureFixture[str]) -> None:

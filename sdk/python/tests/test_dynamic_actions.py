@@ -170,7 +170,7 @@ def test_exception_does_not_show_a_secret(tmp_path, project):
             except KeyError as error:
                 return error.args[0]
     """
-    meson.client.Client().put("/v1/secrets/dynamic-key", {"value": "open-sesame-123"})
+    meson._client.client.Client().put("/v1/secrets/dynamic-key", {"value": "open-sesame-123"})
     assert load(tmp_path, text).submit().result == "the message contains a secret"
 
 
@@ -188,7 +188,7 @@ def test_exception_loses_only_the_parts_of_a_secret(tmp_path, project):
             except ConnectionError as error:
                 return [error.errno, str(error), repr([error.args, error.strerror])]
     """
-    meson.client.Client().put("/v1/secrets/dynamic-address", {"value": "mysql://ml:Walnüt83@db/shop"})
+    meson._client.client.Client().put("/v1/secrets/dynamic-address", {"value": "mysql://ml:Walnüt83@db/shop"})
     code, message, rest = load(tmp_path, text).submit().result
     assert (code, message) == (111, "[Errno 111] refused ***")
     assert "Waln" not in rest

@@ -1,4 +1,4 @@
-"""The SDK and the workflow language compile to the same definition, byte for byte."""
+"""The SDK and the workflow language give the same stored definition, byte for byte."""
 
 from __future__ import annotations
 
@@ -6,8 +6,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
-from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -24,6 +22,19 @@ split  = call("split")
 report = call("report", outputs = [], inputs = {"models": [split.result]})
 
 workflow(name = "in_order", doc = "Runs steps one after the other.", params = [month], flow = split >> report)
+""",
+    "with_edges": """
+split   = call("split", inputs = {"month": "a"})
+fit     = call("fit")
+check   = call("check", inputs = {"models": split.result})
+report  = call("report", outputs = [], inputs = {"models": [fit.result, check.result]})
+split_2 = call("split", inputs = {"month": "l"})
+split_3 = call("split", inputs = {"month": "r"})
+check_2 = call("check", inputs = {"models": [split_2.result, split_3.result]})
+check_3 = call("check", inputs = {"models": split_3.result}, requirements = "requirements.txt")
+
+workflow(name = "with_edges", flow = (split | for_each({"part": split.result}, fit) | check | report)
+    >> (split_2 | split_3 | check_2 | check_3))
 """,
     "at_the_same_time": """
 fit    = call("fit", inputs = {"part": "a", "depth": 2})
@@ -172,7 +183,7 @@ checks   = search({"models": log_uniform(0.001, 10)}, check, maximize = "ok", sa
                   reduction = 4, max_parallel = 2)
 splits   = search({"month": uniform(-1, 1)}, split, minimize = "loss")
 best     = best_trial(fits, name = "best_trial")
-stored   = command(argv = ["python3", "-m", "meson.returned"], kind = "store", name = "store_version", outputs = ["result"],
+stored   = _own({"passing": "store"}, kind = "store", name = "store_version", outputs = ["result"],
                    inputs = {"result": best.result, "as_file": "${{ true }}"})
 publish  = promote(stored.result, "model@champion")
 
@@ -210,29 +221,27 @@ def canonical(definition: object) -> str:
 
 @pytest.mark.parametrize("name", _WORKFLOWS)
 def test_sdk_and_language_give_the_same_definition(
-    name: str, mesonctl: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    name: str, mesonctl: str, tmp_path: Path
 ) -> None:
     for path, text in _PACKAGES.items():
         (tmp_path / path).parent.mkdir(exist_ok=True)
         (tmp_path / path).write_text(text)
     shutil.copy(Path(__file__).with_name("flows.py"), tmp_path)
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.delitem(sys.modules, "flows", raising=False)
-    flows = import_module("flows")
     file = tmp_path / f"{name}.star"
     file.write_text(_HEADER + _WORKFLOWS[name])
-    # The command works without a cluster.
+    # The command works without a cluster. It completes a definition with the code of a coordinator.
     environment = {**os.environ, "MESON_URL": "http://127.0.0.1:1"}
-    checked = subprocess.run([mesonctl, "check", str(file), "--json"], capture_output=True, text=True, env=environment)
-    assert checked.returncode == 0, checked.stderr
-    definition = getattr(flows, name).definition()
+    checked, of_python = (
+        subprocess.run([mesonctl, "check", it, "--json"], capture_output=True, text=True, env=environment, cwd=tmp_path)
+        for it in (str(file), f"flows.py:{name}")
+    )
+    assert checked.returncode == of_python.returncode == 0, checked.stderr + of_python.stderr
+    definition = json.loads(of_python.stdout)["definition"]
     for parameter in definition.get("params", ()):
         # The language has no types for items.
         if "declared" in parameter:
             assert [*parameter.pop("declared")["form"]] == [parameter["type"]] == ["list"]
     for node in definition["nodes"]:
         # Only a workflow in Python warns about changed arguments.
-        step = node["kind"].get("step", {})
-        if step.get("env", {}).pop("MESON_USED_AGAIN", None) and not step["env"]:
-            del step["env"]
+        node["kind"].get("step", {}).pop("used_again", None)
     assert canonical(definition) == canonical(json.loads(checked.stdout)["definition"])

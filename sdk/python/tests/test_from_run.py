@@ -7,7 +7,7 @@ import textwrap
 import pytest
 
 import meson
-from meson.client import Client
+from meson._client.client import Client
 
 HEAD = """
 import json, pathlib, random

@@ -57,7 +57,7 @@ def test_decorators_closures_and_stars_work(project):
             median = step(statistics.median)([1, 2, 9])
             return [query("users"), one(4), stars, later(), each(), leave(), power(3), add(1, 2), median]
     """)
-    stars = "[[1, [2, 3], 'tuple', {'z': 1, 'a': 2}]]"
+    stars = "[[1, (2, 3), 'tuple', {'z': 1, 'a': 2}]]"
     assert result == f"['db.users', 8, {stars}, [1], ['a', 'b'], None, 9, 3, 2]"
 
 

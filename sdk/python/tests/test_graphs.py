@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 import samples
+from stored import stored, waits
 
 from meson import MesonError, for_each, parallel, repeat, sequence, step, when, workflow
-from meson.workflows import Workflow
 
 
 @pytest.fixture(autouse=True)
@@ -34,13 +34,6 @@ def meet(folder: str, write: str = "", wait: str = "", seen: object = None) -> s
     return write
 
 
-def waits(flow: Workflow) -> list[tuple[str, list[int]]]:
-    """Returns the kinds of the children of the only graph, each with the positions that it waits for."""
-    nodes = flow.definition()["nodes"]
-    (graph,) = [node["kind"]["graph"] for node in nodes if "graph" in node["kind"]]
-    return [(next(iter(nodes[child]["kind"])), after) for child, after in zip(graph["children"], graph["after"])]
-
-
 def test_step_waits_for_its_results_and_its_sequence() -> None:
     @workflow
     def lanes() -> None:
@@ -56,7 +49,14 @@ def test_step_waits_for_its_results_and_its_sequence() -> None:
                 echo(first)
             echo([first, second])
 
-    assert [after for _, after in waits(lanes)] == [[], [0], [], [0, 2], [1]]
+    assert {name: after for name, (_, after) in waits(stored(lanes)).items()} == {
+        "echo": set(),
+        "echo_2": {"echo"},
+        "echo_3": {"echo_2"},
+        "echo_4": {"echo"},
+        "echo_5": {"echo_2", "echo_4"},
+        "echo_6": {"echo_3"},
+    }
 
 
 def test_loops_and_conditions_stay_whole() -> None:
@@ -73,16 +73,16 @@ def test_loops_and_conditions_stay_whole() -> None:
                 chosen = echo(each)
             return echo(chosen)
 
-    kinds = [
-        ("step", []),
-        ("step", []),
-        ("for_each", [0]),
-        ("repeat", [1]),
-        ("when", [2, 3]),
-        ("step", [4]),
-        ("step", [5]),
-    ]
-    assert waits(boxes) == kinds
+    assert waits(stored(boxes)) == {
+        "echo": ("step", set()),
+        "echo_2": ("step", set()),
+        "echo_3": ("for_each", {"echo"}),
+        "echo_4": ("repeat", {"echo_2"}),
+        "echo_5": ("when", {"echo_3", "echo_4"}),
+        "chosen_chosen": ("step", {"echo_5"}),
+        "echo_6": ("step", {"chosen_chosen"}),
+        "result": ("step", {"echo_6"}),
+    }
     assert boxes.local().result == boxes.submit().result == [1, 2]
 
 

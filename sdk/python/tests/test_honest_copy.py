@@ -9,7 +9,7 @@ from project import Project
 from test_scripts import run
 
 import meson
-from meson.client import Client
+from meson._client.client import Client
 
 FILES = {
     ".gitignore": ".env\nlocal.ini\n/src/data/raw/\n/src/logs/\n*.tmp\n",

@@ -9,8 +9,8 @@ import pytest
 
 from meson import MesonError
 from meson._shipping import worktree
+from meson._shipping.bundle import Bundle
 from meson._shipping.project import Project
-from meson.bundle import Bundle
 
 pytestmark = pytest.mark.filterwarnings("ignore:.* is not sent")
 

@@ -35,7 +35,7 @@ def test_retry_continues_from_the_committed_checkpoint(both):
 
     here, there = both(flow)
     assert here.result == there.result
-    assert here.result == [["0 of attempt 1", f"1 of attempt {n}", f"2 of attempt {n}"] for n in (2, 3)]
+    assert here.result == tuple(["0 of attempt 1", f"1 of attempt {n}", f"2 of attempt {n}"] for n in (2, 3))
     assert here["train"].metrics().equals(there["train"].metrics())
 
 
@@ -121,7 +121,7 @@ def test_race_and_variable_of_an_agent_give_warnings():
             return echo(1), echo(2)
 
     with pytest.warns(UserWarning, match="in order"):
-        assert local(race) == [1, None]
+        assert local(race) == (1, None)
     with pytest.warns(UserWarning, match="does not set MESON_ITERATION"):
         local(lambda: step(lambda: os.environ.get("MESON_ITERATION"))())
 

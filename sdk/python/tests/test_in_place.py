@@ -8,7 +8,7 @@ from dynamic import until
 from test_scripts import fetch, run
 
 import meson
-from meson.client import Client
+from meson._client.client import Client
 
 DEFAULT = {"pyproject.toml": '[project]\nname = "a"\n\n[tool.meson]\nin-place = true  # Ours.\n'}
 TRIAL = """

@@ -15,11 +15,11 @@ from urllib.request import Request, urlopen
 import pytest
 
 from meson import MesonError
-from meson import bundle as bundles
 from meson._client import sending
+from meson._client.client import Client
+from meson._shipping import bundle as bundles
 from meson._shipping import memo
 from meson._shipping.chunks import Chunks, digest_of
-from meson.client import Client
 
 
 def fill(folder: Path) -> None:

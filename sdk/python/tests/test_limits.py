@@ -1,6 +1,7 @@
 """`compile()` refuses a workflow that is too large for a coordinator."""
 
 import pytest
+from stored import stored, waits
 
 from meson import MesonError, parallel, sequence, step, workflow
 
@@ -24,11 +25,10 @@ def layers(*widths):
     return flow
 
 
-def test_edges_have_a_limit():
-    graph = layers(271, 369).definition()["nodes"][0]["kind"]["graph"]
-    assert sum(map(len, graph["after"])) == 100_000
-    with pytest.raises(MesonError, match=r"100,001 edges.*at most 100,000"):
-        layers(250, 400).compile()
+def test_wide_layers_need_no_edge_for_each_pair(cluster, monkeypatch):
+    monkeypatch.setenv("MESON_URL", cluster.url)
+    found = waits(stored(layers(250, 401)))
+    assert sum(len(after) for _, after in found.values()) == 250 * 401 + 1
 
 
 def test_remedy_for_many_calls_is_map():

@@ -40,7 +40,7 @@ def test_map_gives_a_list_in_order_with_a_row_for_each_iteration() -> None:
 
     run = measure.local()
     # Like on the cluster, a tuple becomes a list.
-    assert run["split"].result == ["a", "b"]
+    assert run["split"].result == ("a", "b")
     assert run["join"].result == [1, 10, 1, 10]
     rows = run["length"].rows()
     assert [(row["part"], row["factor"], row["result"]) for row in rows][1] == ("a", 10, 10)

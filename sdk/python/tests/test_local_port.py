@@ -11,7 +11,7 @@ import pytest
 from project import Project
 
 from meson import MesonError
-from meson.client import Client
+from meson._client.client import Client
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a socket to another user")
 

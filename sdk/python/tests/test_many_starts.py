@@ -65,7 +65,7 @@ def test_refused_call_in_a_row_fails_the_run_with_its_line(flow, tmp_path, then)
                 quick.start(value)
             THEN
     """.replace("THEN", then)
-    meson.client.Client().put("/v1/secrets/row-key", {"value": "open-sesame-123"})
+    meson._client.client.Client().put("/v1/secrets/row-key", {"value": "open-sesame-123"})
     with pytest.raises(meson.RunFailed, match=r"quick.start\(value\).: it contains the value of a secret"):
         flow(text).submit().wait(show=False, timeout=120)
     assert set(noted(tmp_path)) <= set(map(str, range(30)))

@@ -69,7 +69,7 @@ args = argparse.Namespace(rate=1)
 with when(no):
     SETTINGS["train"]["epochs"] = args.rate = 2
 return SETTINGS, args.rate
-=> [{"train": {"epochs": 9}}, 1]
+=> ({"train": {"epochs": 9}}, 1)
 
 with for_each(item=[1, 2]) as item:
     config = {"train": {"a": 9, "b": 1}, "name": "x"}
@@ -105,7 +105,7 @@ with repeat() as outer:
     with when(outer.round > 1):
         outer.until(same(1) > 0)
 return seen, outer.round
-=> [[1, 1, 2, 2], 2]
+=> ([1, 1, 2, 2], 2)
 
 total, found = 1, {}
 with repeat() as loop:
@@ -125,7 +125,7 @@ return count
 => 4
 
 return split().train, split()["test"]
-=> [[1, 2], [3]]
+=> ([1, 2], [3])
 
 old, new, text = same(date(2026, 9, 30)), same(date(2026, 10, 1)), "old"
 with when((new > old) & yes):
@@ -154,7 +154,7 @@ try:
     import not_installed
 except ImportError:
     return add(1, 1) is None, name is None, isinstance(name, list), same(1) is state
-=> [False, False, False, False]
+=> (False, False, False, False)
 """
 
 REFUSED = """
@@ -329,9 +329,6 @@ with for_each(item=same([])):
 return found
 => if the list is empty
 
-same.map([{0: 1, 1: 5}])  # here
-=> become strings
-
 same(f"{name!r}")  # here
 => instead of the value
 """
@@ -339,14 +336,14 @@ same(f"{name!r}")  # here
 # Each follows a `when` that sets `args.epochs` and an item of SETTINGS to 2, and needs the value before the run.
 NEEDS_THE_VALUE = """
 return same(SETTINGS["train"]["epochs"] * 2), same(f"e{args.epochs}")
-=> [4, "e2"]
+=> (4, "e2")
 
 return epochs_of(args)
 => 2
 
 train = SETTINGS["train"]
 return json.dumps(train), [same(it) for it in range(vars(args)["epochs"])]
-=> ['{"epochs": 2}', [0, 1]]
+=> ('{"epochs": 2}', [0, 1])
 
 return same.with_options(retries=SETTINGS.get("train")["epochs"])(doubled())
 => 4

@@ -8,8 +8,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from meson import MesonError, Run
+from meson._client.client import Client
 from meson._client.members import HEADER, Members
-from meson.client import Client
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -32,7 +32,8 @@ if __name__ == "__main__":
 """
     project.write({"flow.py": HEADER + code})
     run = project.run("python", "flow.py")
-    ask = f"from meson.client import Client; import json; print(json.dumps(Client().get('/v1/runs/{run}/scores')))"
+    ask = "from meson._client.client import Client; import json; "
+    ask += f"print(json.dumps(Client().get('/v1/runs/{run}/scores')))"
     scores = json.loads(project.run("python", "-c", ask))["scores"]
     assert len(scores) == 10_000
     assert [scores[-1][key] for key in ("name", "last", "min", "max")] == ["val_loss", 2, 1, 5]

@@ -1,4 +1,4 @@
-"""Stored code and pickles can contain the module names of release 0.3. New work cannot."""
+"""Stored code and pickles can contain the module names of earlier releases. New work cannot."""
 
 import os
 import shutil
@@ -11,7 +11,7 @@ import pytest
 
 import meson
 
-# Each module of release 0.3, with a main name in it.
+# Each module that release 0.3 or 0.6 had at the top, with a main name in it.
 NAMES = """
 aliases.promote batch_steps.batches batching.divide.divide batching.join.join batching.kinds.Content
 batching.lists.read batching.parquet.divide batching.texts.divide branches.Branches bundle.Bundle call.main
@@ -19,7 +19,7 @@ carry.Variables cells.Cells channel.Channel client.Client compiled.Compiled comp
 display.display edges.Graph encoding.Pickle environment.main files.read_output flow.for_each fork_safety.Watcher
 forks.Template frames.assign functions.Function halving.Search left_behind.warn_about_files limits.check_nodes
 local.LocalRun local_packages.add long.load lowering.nodes members.Members modules.Finder objects.restore
-options.cron packages.install parameters.bound pickles.load placeholders.Placeholder preload.plan programs.command
+options.cron packages.add parameters.bound pickles.load placeholders.Placeholder preload.plan programs.command
 project.Project proxy.is_loopback reach.Reach recording.record results.StepResult returned.chosen runs.Run
 sampling.uniform script.output search.add_search shell.Shell steps.Step syntax.parse tables.read targets.Target
 templates.template tool.main training.checkpoint uploads.Uploads values.Values warm.main workflows.Workflow
@@ -53,6 +53,22 @@ def test_pickle_of_release_0_3_loads_in_a_new_process() -> None:
     source = Path(meson.__file__).parents[1]
     printed = subprocess.check_output([sys.executable, "-c", LOAD], input=PICKLE, cwd=source)
     assert printed.strip() == b"{1: (2, 3)} no data"
+
+
+def test_pickle_has_the_bytes_of_release_0_6(tmp_path: Path) -> None:
+    """They are a part of cache keys."""
+    code = """
+import pathlib, sys
+from meson._values.pickles import Pickler
+class Tree: pass
+Pickler(sys.stdout.buffer, lambda path: 0).dump([Tree(), pathlib.Path("x")])
+"""
+    (tmp_path / "pk.py").write_text(code)
+    env = {**os.environ, "PYTHONPATH": str(Path(meson.__file__).parents[1])}
+    assert subprocess.check_output([sys.executable, tmp_path / "pk.py"], env=env) == (
+        b"\x80\x05\x95C\x00\x00\x00\x00\x00\x00\x00]\x94(\x8c\rmeson.pickles\x94\x8c\x04find\x94\x93\x94\x8c\x02pk\x94\x8c"
+        b"\x04Tree\x94\x86\x94R\x94)\x81\x94h\x01\x8c\x05_file\x94\x93\x94K\x00\x85\x94R\x94e."
+    )
 
 
 def test_only_an_agent_runs_an_import_of_an_old_module(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from conftest import Cluster, program
 from project import Project
 
 import meson
-from meson.client import Client
+from meson._client.client import Client
 
 HEAD = """
 import glob, os, pathlib, shutil, subprocess

@@ -7,7 +7,7 @@ from conftest import Cluster
 from project import Project
 
 from meson import MesonError, Run
-from meson.client import Client
+from meson._client.client import Client
 
 
 class WatchedClient(Client):

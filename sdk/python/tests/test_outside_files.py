@@ -125,10 +125,10 @@ def test_cache_notices_a_file_that_a_step_of_the_run_has_waited_for(user):
     user.write(steps, ["first = read('early')", "deliver()", "return first, read('late')"])
     for name in "early", "next":
         (user.outside / name).write_text("1")
-    assert user.run().result == ["1", "1"]
+    assert user.run().result == ("1", "1")
     (user.outside / "next").write_text("2")
     run = user.run()
-    assert run.result == ["1", "2"]
+    assert run.result == ("1", "2")
     assert [it["state"] for it in status(user, run)["steps"][:3]] == ["memoized", "succeeded", "succeeded"]
 
 
@@ -272,7 +272,7 @@ def test_mount_that_hangs_is_named_and_hides_no_other_change(user, mounted):
     (user.outside / "near/rows").write_text("2")
     with mounted(user.outside / "far", "fuse"):
         run = user.run()
-    assert run.result == ["1", "2"]
+    assert run.result == ("1", "2")
     [warning] = status(user, run)["warnings"]
     assert f"{user.outside}/far/rows was not checked" in warning
 
@@ -284,4 +284,4 @@ def test_agent_without_the_mount_gives_no_old_result(user, mounted):
     with mounted(user.outside / "far", "tmpfs"):
         run = user.run()
     assert run.state == "failed" and f"{user.outside}/far/rows" in user.printed
-    assert user.run().result == ["2", "1"]
+    assert user.run().result == ("2", "1")

@@ -10,7 +10,7 @@ from conftest import Cluster, program
 from project import Project
 
 import meson
-from meson.client import Client
+from meson._client.client import Client
 
 CONFIG = """
 node = {{ id = 1, cluster = "test", data = "data", secret = "secret", shards = 1, region = "eu" }}

@@ -1,8 +1,6 @@
 """What the strings for paths, dates and enums become."""
 
 import warnings
-from datetime import date
-from pathlib import Path
 
 import pytest
 from dynamic import load, noted
@@ -89,7 +87,7 @@ def test_path_objects_and_relative_strings_travel_as_copies(flow, tmp_path):
             return names(save(save(new, "first"), "second")), names(save(relative, "only"))
     """
     new = tmp_path / "new"
-    assert flow(_SAVING + text).submit(new=new, relative="here").result == [["first", "second"], ["only"]]
+    assert flow(_SAVING + text).submit(new=new, relative="here").result == (["first", "second"], ["only"])
     assert [it.name for it in new.iterdir()] == ["first"]
 
 
@@ -108,7 +106,7 @@ def test_artifacts_versions_and_batches_get_the_content(flow, tmp_path):
             return parts, names(kept)
     """
     run = flow(_SAVING + text).submit(out=str(tmp_path / "out"))
-    assert run.result == [[["first"]], ["first"]]
+    assert run.result == ([["first"]], ["first"])
     reader = """
         @workflow
         def flow():
@@ -120,54 +118,51 @@ def test_artifacts_versions_and_batches_get_the_content(flow, tmp_path):
 
 
 @kinds
-@pytest.mark.parametrize(
-    ("choice", "expected"),
-    [("text", ["str", "str", "str", "str", "int"]), ("objects", ["date", "Mode", "PosixPath", "date", "int"])],
-)
-def test_option_chooses_text_or_objects(flow, is_dynamic, choice, expected):
+@both
+def test_string_gets_its_type_whatever_the_steps_do(flow, is_dynamic, how):
     text = f"""
         @step
         def classes(day, mode, out, days, count):
             if count > 3:
-                return out.endswith("x")
+                return out.endswith("x"), date.fromisoformat(day)
             return [type(it).__name__ for it in (day, mode, out, days[0], count)]
 
-        @workflow(dynamic={is_dynamic}, parameters={choice!r})
+        @workflow(dynamic={is_dynamic})
         def flow(day: date, mode: Mode, out: Path, days: list[date], count: Optional[int] = None):
             return classes(day, mode, out, days, count)
     """
     given = {"day": "2026-12-01", "mode": "fast", "out": "/a", "days": "2026-12-01", "count": "3"}
+    start = getattr(flow(_TYPES + text), how)
     with warnings.catch_warnings():
         warnings.simplefilter("error", UserWarning)
-        assert flow(_TYPES + text).local(**given).result == flow(_TYPES + text).submit(**given).result == expected
+        assert start(**given).result == ["date", "Mode", "PosixPath", "date", "int"]
+    with pytest.raises(meson.MesonError, match='cannot set the parameter "count" to "all"'):
+        start(**{**given, "count": "all"})
 
 
-@pytest.mark.parametrize(
-    ("hint", "given", "warns"),
-    [
-        ("date", "2026-12-01", True),
-        ("Optional[datetime]", "2026-12-01", True),
-        ("list[Mode]", "fast", True),
-        ("date", date(2026, 12, 1), False),
-        ("Path", "/a", False),
-        ("Path", Path("/no/such"), False),
-    ],
-)
-def test_graph_warns_if_text_becomes_a_date_or_enum(tmp_path, hint, given, warns):
-    text = f"""
+@both
+def test_condition_compares_the_text_of_an_enum(flow, how):
+    text = """
         @workflow
-        def flow(given: {hint}):
-            same(given)
+        def flow(mode: Mode):
+            return mode == "fast"
     """
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("ignore")
-        warnings.simplefilter("always", UserWarning)
-        load(tmp_path, _TYPES + text).compile(given=given)
-    assert ["`given` becomes" in str(it.message) for it in caught] == [True] * warns
+    for spelling in ("fast", "FAST"):
+        assert getattr(flow(_TYPES + text), how)(mode=spelling).result is True
 
 
-def test_wrong_choice_is_refused():
-    with pytest.raises(meson.MesonError, match='must be "text" or "objects"'):
-        meson.workflow(parameters="strings")(lambda: None)
-    with pytest.raises(meson.MesonError, match="cannot change `parameters`"):
-        meson.workflow(dynamic=True)(lambda: None).with_options(parameters="text")
+@both
+def test_inner_workflow_gets_its_arguments_as_in_python(flow, how):
+    text = """
+        from collections import Counter
+
+        @workflow
+        def inner(count: int):
+            return count
+
+        @workflow
+        def flow():
+            meson.promote(same(Counter({1: 2})), "counter@best")
+            return inner("5"), same(meson.alias("counter@best"))
+    """
+    assert repr(getattr(flow(text), how)().result) == "('5', Counter({1: 2}))"

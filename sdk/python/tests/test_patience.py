@@ -18,7 +18,7 @@ from conftest import program
 
 from meson import MesonError, Run
 from meson._client import patience, silence
-from meson.client import Client
+from meson._client.client import Client
 
 
 class Handler(BaseHTTPRequestHandler):

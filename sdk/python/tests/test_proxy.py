@@ -10,8 +10,8 @@ from conftest import Cluster
 from recorder import Recorder
 
 from meson import MesonError
+from meson._client.client import Client
 from meson._client.proxy import is_loopback
-from meson.client import Client
 
 # Only the proxy gets this name, so no test resolves it.
 REMOTE = "http://meson.invalid"

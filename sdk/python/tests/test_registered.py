@@ -4,7 +4,7 @@ import pytest
 from dynamic import load, noted, until
 
 import meson
-from meson.client import ApiError, Client
+from meson._client.client import ApiError, Client
 
 
 @pytest.fixture(autouse=True)

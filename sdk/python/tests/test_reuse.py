@@ -57,7 +57,7 @@ def test_forks_share_the_import_and_nothing_else(project: Project) -> None:
     """
     starts, seen, numbers, fixed, sums = zip(*sweep(project, code))
     assert set(starts) == {"forked"} and imports(project) == 1
-    assert list(seen) == [[[n], [n], None, False, True] for n in range(3)]
+    assert list(seen) == [([n], [n], None, False, True) for n in range(3)]
     assert all(len(set(column)) == 3 for column in zip(*numbers))
     assert len(set(fixed)) == 1 and set(sums) == {300}
     log = project.start("mesonctl", "logs", project.run_id, "fit", "--iteration", "2", "--stream", "stderr")
@@ -71,7 +71,7 @@ def test_forks_share_the_import_and_nothing_else(project: Project) -> None:
 def test_variables_reach_the_import(project: Project, decorator: str, line: str, start: str) -> None:
     code = f"@{decorator}\ndef fit(n):\n    {line}\n    import library\n"
     code += "    return library.THREADS == str(n), os.environ['MESON_START']"
-    assert sweep(project, code) == [[True, start]] * 3
+    assert sweep(project, code) == [(True, start)] * 3
     assert imports(project) == 3
 
 
@@ -89,7 +89,7 @@ def test_warm_processes_share_the_import_but_no_random_numbers(project: Project)
     first, second = sweep(project, code), sweep(project, f"{code}    # edited", None)
     assert imports(project) == 1
     for results in (first, second):
-        assert [it[:3] for it in results] == [["warm", [0, 1, 2][: n + 1], True] for n in range(3)]
+        assert [it[:3] for it in results] == [("warm", [0, 1, 2][: n + 1], True) for n in range(3)]
     assert all(one != other for one, other in zip(first[0][3], second[0][3]))
 
 
@@ -218,9 +218,9 @@ def test_warm_step_keeps_its_model_but_no_files(project: Project) -> None:
             return read(fit.partial(models=train.map(["a", "b"])).map(items, **options))
     """
     assert sweep(project, code, last="both") == [
-        [["a", "a"], False, 1, "0", "0"],
-        [["a", "a"], False, 1, "1", "1"],
-        [["b", "a"], False, 2, "2", "2"],
+        [("a", "a"), False, 1, "0", "0"],
+        [("a", "a"), False, 1, "1", "1"],
+        [("b", "a"), False, 2, "2", "2"],
     ]
 
 
@@ -239,7 +239,7 @@ def test_large_array_is_shared_but_protected(project: Project, warm: bool) -> No
             return float(array[0]), os.access(file, os.W_OK), os.environ["MESON_START"]
     """
     results = sweep(project, code, last="fit.partial(array=create()).map")
-    assert results == [[1.0, False, "warm" if warm else "forked"]] * 3
+    assert results == [(1.0, False, "warm" if warm else "forked")] * 3
 
 
 def test_warm_is_refused_where_it_cannot_work() -> None:
@@ -289,7 +289,7 @@ def test_forks_compile_a_module_once_for_each_content(project):
             written = importlib.import_module("written")
             return "helper.py" in compiled, helper.where() == os.path.abspath("helper.py"), written.N
     """
-    assert sweep(project, code) == [[True, True, 0], [False, True, 1], [False, True, 2]]
+    assert sweep(project, code) == [(True, True, 0), (False, True, 1), (False, True, 2)]
 
 
 @pytest.mark.parametrize("warm", [False, True])
@@ -317,7 +317,7 @@ def test_writes_after_quiet_attempts_are_noticed_and_undone(project: Project, wa
     """
     first, *later = sweep(project, code, last="all_actions")
     # A warm process keeps its report, whose old entries the executor overwrites.
-    again = [[name, mode, "\0" * 9 if warm and name == "reads" else text] for name, mode, text in first]
+    again = [(name, mode, "\0" * 9 if warm and name == "reads" else text) for name, mode, text in first]
     assert later == [again] * 24
 
     def shown(command: str, *options: str) -> str:

@@ -16,10 +16,10 @@ from unreliable import fail_with
 
 import meson
 from meson import MesonError, parallel, sequence, step, workflow
-from meson._graph import templates
+from meson._graph import edges, templates
+from meson._graph.options import step_fields
+from meson._graph.placeholders import KEYWORDS, RESERVED
 from meson._values.encoding import decode
-from meson.options import step_fields
-from meson.placeholders import KEYWORDS, RESERVED
 
 _TOP = Path(__file__).parents[3]
 pytestmark = pytest.mark.filterwarnings("error:local:UserWarning", "error:the parameter:UserWarning")
@@ -83,13 +83,13 @@ def test_parameters_match_the_examples(it):
         names = {**vars(typing), **vars(datetime), "Path": Path}
         flow.__annotations__ = {"x": eval(it["hint"], names)}
         assert workflow(flow).definition()["params"][0]["declared"]["form"] == it["form"]
-        with refused_if(it.get("warns"), UserWarning):
+        with refused_if(it["value"] is None, MesonError):
             assert repr(workflow(flow).local(x=it["given"]).result) == repr([decode(it["value"])])
         return
     types = {"string": str, "int": int, "float": float, "bool": bool, "list": list, "any": object}
     flow.__annotations__ = {"x": types[it["type"]]}
     flow.__defaults__ = (it["default"],) if "default" in it else None
-    with refused_if(it["value"] is None, UserWarning):
+    with refused_if(it["value"] is None, MesonError):
         assert repr(workflow(flow).local(x=it["given"]).result) == repr([it["value"]])
 
 
@@ -171,14 +171,18 @@ def test_edges_match_the_examples(it):
                 argv = ["echo", *(results[used] for used in it["uses"].get(name, ""))]
                 results[name] = meson.command(argv=argv, name=name, outputs=["x"], cleanup=name == it.get("cleanup"))
 
+    blocks = []
+
     @workflow
     def flow():
-        with parallel():
+        blocks.append(parallel())
+        with blocks[0]:
             for names in it["sequences"]:
                 add(names)
 
+    flow.compile()
     names = "".join(it["sequences"])
-    waits = ["".join(names[position] for position in after) for after in first(flow, "graph")["after"]]
+    waits = ["".join(names[position] for position in after) for after in edges.graph(blocks[0]).after]
     assert dict(zip(names, waits)) == it["after"]
 
 

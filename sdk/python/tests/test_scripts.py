@@ -102,7 +102,8 @@ def test_command_can_allow_several_regions(project, search):
     project.write({"train.py": TRIAL})
     options = ['--option=region=["us","eu"]', "--option=replication=global", *search]
     id, _ = run(project, *options, "--", "python3", "train.py", "--start=1")
-    code = f"import json, meson.client; print(json.dumps(meson.client.Client().get('/v1/runs/{id}/definition')))"
+    code = "import json; from meson._client.client import Client; "
+    code += f"print(json.dumps(Client().get('/v1/runs/{id}/definition')))"
     definition = project.run("python3", "-c", code)
     assert json.loads(definition)["region"] == "us"
     assert '"regions": ["us", "eu"]' in definition

@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 
-from meson import MesonError, client
+from meson import MesonError
+from meson._client import client
 from meson._graph.in_place import folder_at
 from meson._shipping import local_packages
-from meson.bundle import Bundle
+from meson._shipping.bundle import Bundle
 
 SETTING = "[tool.meson]\nin-place = true\n"
 CONTEXTS = 'current = "a"\n[context.a]\nurls = [\n  "https://a",\n]\ntoken = "hush"  # Ours.\n'
@@ -103,9 +104,8 @@ def installer(folder: Path, kind: str, files: dict[str, str], encoding: str = "u
     for name, text in files.items():
         (folder / name).parent.mkdir(exist_ok=True)
         (folder / name).write_bytes(text.encode(encoding))
-    argv = ["python3", "-I", "-c", "", kind, next(iter(files))]
-    step, bundle = {"kind": {"command": {"argv": argv}}, "produces": [{"id": ""}]}, Bundle(str(folder))
-    bundle.add(argv[5], "")
+    step, bundle = {"kind": "noop", "packages": {"format": kind, "file": next(iter(files))}}, Bundle(str(folder))
+    bundle.add(step["packages"]["file"], "")
     local_packages.add({"nodes": [{"kind": {"step": step}}]}, bundle)
     return step, sorted(bundle.files)
 
@@ -126,7 +126,7 @@ def test_included_files_decide_the_environment(tmp_path: Path, line: str, encodi
     assert installer(tmp_path, "requirements", files, encoding)[0] == first
     for name in files:
         edited = {**files, name: files[name] + "\nsix"}
-        assert installer(tmp_path, "requirements", edited, encoding)[0]["produces"] != first["produces"]
+        assert installer(tmp_path, "requirements", edited, encoding)[0]["packages"] != first["packages"]
 
 
 def test_lock_follows_the_rules_of_toml(tmp_path: Path) -> None:
@@ -148,4 +148,4 @@ def test_lock_follows_the_rules_of_toml(tmp_path: Path) -> None:
     files = {"uv.lock": lock, "pyproject.toml": project, "x.whl": ""}
     step, paths = installer(tmp_path, "lock", files)
     assert paths == sorted(files)
-    assert json.loads(step["kind"]["command"]["argv"][6]) == {"https://own/simple": ["private==1"]}
+    assert json.loads(step["packages"]["indexes"]) == {"https://own/simple": ["private==1"]}

@@ -18,7 +18,7 @@ from conftest import Cluster
 from project import Project
 
 import meson
-from meson.client import Client
+from meson._client.client import Client
 
 # Each run has this many chains, one in each folder.
 CHAINS = 10

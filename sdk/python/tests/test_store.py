@@ -14,7 +14,7 @@ import pytest
 from conftest import Cluster
 from project import Project
 
-from meson.client import ApiError, Client
+from meson._client.client import ApiError, Client
 
 MIB = 1 << 20
 TRAINING = """

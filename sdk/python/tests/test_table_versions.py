@@ -12,7 +12,7 @@ from pathlib import Path
 import pandas as pd
 
 from meson._values.encoding import Encoder, decode
-from meson.pickles import Pickler
+from meson._values.pickles import Pickler
 
 
 def tables():

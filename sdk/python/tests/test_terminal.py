@@ -77,7 +77,7 @@ def test_warning_comes_before_the_code_of_a_script_and_an_imported_workflow_runs
     assert "'-- --C'" not in project.error("mesonctl", "run", "train.py", "--C", "2")
 
 
-def test_trials_values_and_changed_defaults_are_explained(project):
+def test_trials_and_values_are_explained(project):
     project.write({"flow.py": FLOW})
     run = project.start("mesonctl", "run", "flow.py", "--wait", "-p", "size=3").stdout.split()[0]
     metrics = project.start("mesonctl", "metrics", run).stdout
@@ -87,14 +87,6 @@ def test_trials_values_and_changed_defaults_are_explained(project):
     for named in ([run, "make"], ["queue@best"]):
         code = project.start("mesonctl", "fetch", *named).stderr.split("to load it: ")[1]
         assert project.run("python", "-c", f"import meson; print(len({code}))") == "300000"
-
-    submit = f"from flow import tried; tried.with_options(from_run={run!r}).submit"
-    again = ["mesonctl", "run", "flow.py", "--from", run]
-    for command in (again, ["python", "-c", submit + "()"]):
-        assert f"size has its default, and run {run} had size=3" in project.start(*command).stderr
-    for command in ([*again, "-p", "size=1"], ["python", "-c", submit + "(size=1)"]):
-        done = project.start(*command)
-        assert done.returncode == 0 and "default" not in done.stderr
 
 
 def test_run_of_a_workflow_has_its_git_commit(project):

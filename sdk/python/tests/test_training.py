@@ -129,7 +129,7 @@ def flow():
     return train()
 
 if __name__ == "__main__":
-    from meson.client import Client
+    from meson._client.client import Client
     run = flow.submit()
     print(run.result)
     deadline = time.monotonic() + 60

@@ -60,7 +60,7 @@ def test_named_outputs_are_joined_separately():
         results = step(outputs=["a", "b"])(pair).map(batches([1, 2, 3], 2))
         return concat(results.a), concat(results.b)
 
-    assert flow.local().result == [[1, 2, 3], [-1, -2, -3]]
+    assert flow.local().result == ([1, 2, 3], [-1, -2, -3])
 
 
 def test_tuple_is_refused_in_a_workflow_file(project):
@@ -83,7 +83,7 @@ def test_results_of_a_loop_are_unpacked_only_if_their_number_fits():
         _, last = step(pair).map(rows)
         return last
 
-    assert workflow(lambda: second([[1], [2]])).local().result == [[2], [-2]]
+    assert workflow(lambda: second([[1], [2]])).local().result == ([2], [-2])
     for flow in (lambda: second([[1], [2], [3]]), lambda: second(step(pair)([1]))):
         with pytest.raises(MesonError, match="an item for each iteration"):
             workflow(flow).local()

@@ -4,7 +4,7 @@ import datetime
 import json
 import os
 import threading
-from collections import Counter, namedtuple
+from collections import Counter, defaultdict, namedtuple
 from pathlib import Path, PurePosixPath
 from zoneinfo import ZoneInfo
 
@@ -54,11 +54,15 @@ def test_value_keeps_its_type_and_content(value):
     assert describe(travelled(value)) == describe(value)
 
 
-def test_tuples_become_lists_and_simple_keys_become_texts():
+def test_other_languages_get_lists_and_texts_as_keys():
     point = namedtuple("Point", "x y")(1, np.float32(0.5))
-    with pytest.warns(UserWarning, match="become strings"):
-        found = travelled({1: point, None: Counter("aa"), np.int64(2): ()})
-    assert found == {"1": [1, 0.5], "null": {"a": 2}, "2": []}
+    encoded = FILES.encode("value", {1: point, None: Counter("aa"), np.int64(2): ()}, "")
+    assert encoded["$value"] == {"1": [1, 0.5], "null": {"a": 2}, "2": []}
+
+
+def test_class_that_cannot_leave_its_process_becomes_its_base():
+    found = travelled([namedtuple("Point", "x y")(1, 2), defaultdict(lambda: 0, a=1)])
+    assert describe(found) == describe([(1, 2), {"a": 1}])
 
 
 DAYS = pd.date_range("2026-01-01", periods=3, freq="D", tz="Europe/Berlin", name="day")
@@ -239,7 +243,7 @@ def test_files_keep_what_programs_need(project):
             return use(tool, empty, linked)
     """.replace("\\\\n", "\\n")
     )
-    assert result == "[['works\\n', 'works\\n'], []]"
+    assert result == "(['works\\n', 'works\\n'], [])"
 
 
 def test_tables_arrays_files_and_own_classes_are_arguments(project):

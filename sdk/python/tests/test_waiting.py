@@ -12,7 +12,7 @@ import pytest
 from project import PACKAGE, Project
 
 import meson
-from meson.client import Client
+from meson._client.client import Client
 
 FLOW = """
 import signal, meson

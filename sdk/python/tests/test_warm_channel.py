@@ -20,7 +20,7 @@ def test_outdated_process_waits_and_never_exits_as_a_success(tmp_path):
     (sandbox / "values").write_text("{}")
     (sandbox / "output").touch()
     ours, theirs = socket.socketpair()
-    command = [sys.executable, "-m", "meson.warm", "../library/work.py:fit"]
+    command = [sys.executable, "-m", "meson._agent.warm", "../library/work.py:fit"]
     with theirs:
         process = subprocess.Popen(command, stdin=theirs, cwd=sandbox, env=variables)
 

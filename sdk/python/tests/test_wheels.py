@@ -107,7 +107,9 @@ for run in pipeline.train.local(month="x"), pipeline.train.submit(month="x").wai
 
 def test_pure_wheel_without_a_cluster_names_the_remedy(client):
     # A coordinator of the developer may listen on the default port.
-    code, output = client("import meson.client; meson.client._LOCAL = 'http://127.0.0.1:1'; pipeline.train.submit()")
+    code, output = client(
+        "import meson._client.client; meson._client.client._LOCAL = 'http://127.0.0.1:1'; pipeline.train.submit()"
+    )
     assert code == 1
     assert "no other cluster is configured" in output
     assert "set MESON_URL and MESON_TOKEN for your cluster, or run the workflow here with local()" in output

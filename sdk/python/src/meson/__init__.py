@@ -32,24 +32,25 @@ if TYPE_CHECKING:
     from ._graph.batch_steps import batches as batches
     from ._graph.batch_steps import concat as concat
     from ._values.encoding import Pickle
-    from .flow import for_each as for_each
-    from .flow import otherwise as otherwise
-    from .flow import parallel as parallel
-    from .flow import repeat as repeat
-    from .flow import sequence as sequence
-    from .flow import when as when
-    from .options import after as after
-    from .options import artifact as artifact
-    from .options import auto as auto
-    from .options import cron as cron
-    from .options import every as every
-    from .options import gang as gang
-    from .options import on_artifact as on_artifact
-    from .options import on_signal as on_signal
-    from .options import secret as secret
-    from .placeholders import run_id as run_id
-    from .placeholders import scheduled_at as scheduled_at
-    from .placeholders import text as text
+    from ._graph.flow import for_each as for_each
+    from ._graph.flow import otherwise as otherwise
+    from ._graph.flow import parallel as parallel
+    from ._graph.flow import repeat as repeat
+    from ._graph.flow import sequence as sequence
+    from ._graph.flow import when as when
+    from ._graph.options import after as after
+    from ._graph.options import artifact as artifact
+    from ._graph.options import auto as auto
+    from ._client.registered import submit as submit
+    from ._graph.options import cron as cron
+    from ._graph.options import every as every
+    from ._graph.options import gang as gang
+    from ._graph.options import on_artifact as on_artifact
+    from ._graph.options import on_signal as on_signal
+    from ._graph.options import secret as secret
+    from ._graph.placeholders import run_id as run_id
+    from ._graph.placeholders import scheduled_at as scheduled_at
+    from ._graph.placeholders import text as text
     from ._graph.cache_keys import cache_key as cache_key
     from ._graph.programs import approval as approval
     from ._graph.programs import command as command
@@ -63,31 +64,31 @@ if TYPE_CHECKING:
     from ._graph.programs import spark as spark
     from ._graph.programs import wait_for as wait_for
     from ._graph.scripts import Script as Script
-    from .runs import Run as Run
-    from .runs import RunFailed as RunFailed
+    from ._client.runs import Run as Run
+    from ._client.runs import RunFailed as RunFailed
     from ._graph.sampling import integers as integers
     from ._graph.sampling import log_uniform as log_uniform
     from ._graph.sampling import uniform as uniform
-    from .script import inputs as inputs
-    from .script import items as items
-    from .script import output as output
-    from .script import params as params
-    from .script import progress as progress
-    from .script import report as report
-    from .steps import step as step
+    from ._runtime.script import inputs as inputs
+    from ._runtime.script import items as items
+    from ._runtime.script import output as output
+    from ._runtime.script import params as params
+    from ._runtime.script import progress as progress
+    from ._runtime.script import report as report
+    from ._graph.steps import step as step
     from ._runtime.training import checkpoint as checkpoint
     from ._runtime.training import checkpoint_dir as checkpoint_dir
     from ._runtime.training import log as log
     from ._runtime.training import must_stop as must_stop
-    from .workflows import run_workflow as run_workflow
+    from ._entry.workflows import run_workflow as run_workflow
     from ._runtime.failures import Cancelled as Cancelled
     from ._runtime.failures import StepFailed as StepFailed
     from ._runtime.failures import StepOutOfMemory as StepOutOfMemory
     from ._runtime.failures import StepTimeout as StepTimeout
     from ._dynamic.futures import Future as Future
     from ._dynamic.futures import as_completed as as_completed
-    from .workflows import start as start
-    from .workflows import workflow as workflow
+    from ._entry.workflows import start as start
+    from ._entry.workflows import workflow as workflow
 
     File = Path
     pickle = Pickle
@@ -97,66 +98,67 @@ _NAMES = {
     "Cancelled": ("meson._runtime.failures", "Cancelled"),
     "File": ("pathlib", "Path"),
     "Future": ("meson._dynamic.futures", "Future"),
-    "Run": ("meson.runs", "Run"),
-    "RunFailed": ("meson.runs", "RunFailed"),
+    "Run": ("meson._client.runs", "Run"),
+    "RunFailed": ("meson._client.runs", "RunFailed"),
     "Script": ("meson._graph.scripts", "Script"),
     "StepFailed": ("meson._runtime.failures", "StepFailed"),
     "StepOutOfMemory": ("meson._runtime.failures", "StepOutOfMemory"),
     "StepTimeout": ("meson._runtime.failures", "StepTimeout"),
-    "after": ("meson.options", "after"),
+    "after": ("meson._graph.options", "after"),
     "alias": ("meson._graph.aliases", "alias"),
     "approval": ("meson._graph.programs", "approval"),
-    "artifact": ("meson.options", "artifact"),
+    "artifact": ("meson._graph.options", "artifact"),
     "as_completed": ("meson._dynamic.futures", "as_completed"),
-    "auto": ("meson.options", "auto"),
+    "auto": ("meson._graph.options", "auto"),
     "batches": ("meson._graph.batch_steps", "batches"),
     "cache_key": ("meson._graph.cache_keys", "cache_key"),
     "checkpoint": ("meson._runtime.training", "checkpoint"),
     "checkpoint_dir": ("meson._runtime.training", "checkpoint_dir"),
     "command": ("meson._graph.programs", "command"),
     "concat": ("meson._graph.batch_steps", "concat"),
-    "cron": ("meson.options", "cron"),
+    "cron": ("meson._graph.options", "cron"),
     "docker": ("meson._graph.programs", "docker"),
-    "every": ("meson.options", "every"),
+    "every": ("meson._graph.options", "every"),
     "external": ("meson._graph.programs", "external"),
-    "for_each": ("meson.flow", "for_each"),
-    "gang": ("meson.options", "gang"),
+    "for_each": ("meson._graph.flow", "for_each"),
+    "gang": ("meson._graph.options", "gang"),
     "hive": ("meson._graph.programs", "hive"),
-    "inputs": ("meson.script", "inputs"),
+    "inputs": ("meson._runtime.script", "inputs"),
     "integers": ("meson._graph.sampling", "integers"),
-    "items": ("meson.script", "items"),
+    "items": ("meson._runtime.script", "items"),
     "list_runs": ("meson._client.run_list", "list_runs"),
     "log": ("meson._runtime.training", "log"),
     "log_uniform": ("meson._graph.sampling", "log_uniform"),
     "must_stop": ("meson._runtime.training", "must_stop"),
     "noop": ("meson._graph.programs", "noop"),
-    "on_artifact": ("meson.options", "on_artifact"),
-    "on_signal": ("meson.options", "on_signal"),
-    "otherwise": ("meson.flow", "otherwise"),
-    "output": ("meson.script", "output"),
-    "parallel": ("meson.flow", "parallel"),
-    "params": ("meson.script", "params"),
+    "on_artifact": ("meson._graph.options", "on_artifact"),
+    "on_signal": ("meson._graph.options", "on_signal"),
+    "otherwise": ("meson._graph.flow", "otherwise"),
+    "output": ("meson._runtime.script", "output"),
+    "parallel": ("meson._graph.flow", "parallel"),
+    "params": ("meson._runtime.script", "params"),
     "pickle": ("meson._values.encoding", "Pickle"),
-    "progress": ("meson.script", "progress"),
+    "progress": ("meson._runtime.script", "progress"),
     "promote": ("meson._graph.aliases", "promote"),
     "python": ("meson._graph.programs", "python"),
     "r": ("meson._graph.programs", "r"),
-    "repeat": ("meson.flow", "repeat"),
-    "report": ("meson.script", "report"),
-    "run_id": ("meson.placeholders", "run_id"),
-    "run_workflow": ("meson.workflows", "run_workflow"),
+    "repeat": ("meson._graph.flow", "repeat"),
+    "report": ("meson._runtime.script", "report"),
+    "run_id": ("meson._graph.placeholders", "run_id"),
+    "run_workflow": ("meson._entry.workflows", "run_workflow"),
     "scala": ("meson._graph.programs", "scala"),
-    "scheduled_at": ("meson.placeholders", "scheduled_at"),
-    "secret": ("meson.options", "secret"),
-    "sequence": ("meson.flow", "sequence"),
+    "scheduled_at": ("meson._graph.placeholders", "scheduled_at"),
+    "secret": ("meson._graph.options", "secret"),
+    "sequence": ("meson._graph.flow", "sequence"),
     "spark": ("meson._graph.programs", "spark"),
-    "start": ("meson.workflows", "start"),
-    "step": ("meson.steps", "step"),
-    "text": ("meson.placeholders", "text"),
+    "start": ("meson._entry.workflows", "start"),
+    "step": ("meson._graph.steps", "step"),
+    "submit": ("meson._client.registered", "submit"),
+    "text": ("meson._graph.placeholders", "text"),
     "uniform": ("meson._graph.sampling", "uniform"),
     "wait_for": ("meson._graph.programs", "wait_for"),
-    "when": ("meson.flow", "when"),
-    "workflow": ("meson.workflows", "workflow"),
+    "when": ("meson._graph.flow", "when"),
+    "workflow": ("meson._entry.workflows", "workflow"),
 }
 
 # `from meson import *` leaves out the names that would replace usual variables and modules.
@@ -176,7 +178,7 @@ class MesonError(Exception):
 
 def _restore(pickled: str, main: str, needs: "list[str]") -> object:
     """Returns a value of a notebook; see `cells`. `main` is the name of the notebook in the pickle."""
-    from .pickles import load_in_notebook
+    from ._values.pickles import load_in_notebook
 
     return load_in_notebook(pickled, main)
 

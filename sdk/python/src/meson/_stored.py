@@ -3,8 +3,8 @@
 Stored code is stored data: agents import the bundles of old runs and deployments with this package, and pickles contain
 the names of modules. So a name that a release deletes keeps its meaning here, and new submissions are refused.
 
-These readers need higher layers: `has_old_rules` and `annotations` in `_dynamic`, and exceptions without parts in
-`_runtime/exceptions.py`.
+These readers need higher layers: `has_old_rules`, `annotations` and `format_1` in `_dynamic`, and exceptions
+without parts in `_runtime/exceptions.py`.
 """
 
 from __future__ import annotations
@@ -22,15 +22,17 @@ from types import FrameType, ModuleType
 
 from . import _NAMES, MesonError
 
-# The modules that were at the top level in release 0.3, by their present package.
+# The modules that were at the top level in release 0.3 or 0.6, by their present package.
 _MOVED = {
-    "_values": "encoding objects tables long uploads",
-    "_runtime": "channel compiled fork_safety functions preload training",
-    "_shipping": "installed left_behind local_packages modules project reach syntax targets",
-    "_client": "curves members proxy shell",
-    "_graph": "aliases batch_steps branches carry compiler edges frames limits parameters "
-    "programs recording sampling search templates",
-    "_local": "halving",
+    "_values": "encoding objects tables long uploads values",
+    "_runtime": "channel compiled fork_safety functions preload script training",
+    "_agent": "forks warm",
+    "_shipping": "bundle cells installed left_behind local_packages modules project reach syntax targets",
+    "_client": "client curves display files members proxy results runs shell",
+    "_graph": "aliases batch_steps branches carry compiler edges flow frames limits lowering options packages "
+    "parameters placeholders programs recording sampling search steps templates",
+    "_local": "halving local",
+    "_entry": "tool workflows",
 }
 # The present name of each old module.
 MODULES = {f"meson.{name}": f"meson.{package}.{name}" for package, names in _MOVED.items() for name in names.split()}

@@ -97,7 +97,7 @@ def resume(obj, origin_run_id, step_to_rerun=None, run_id_file=None, deployer_at
     client = MesonClient()
     name = workflow_name(obj.deployment_name)
     version = client.get("/v1/workflows/%s" % name)["version"]
-    version = client.get("/v1/workflows/%s/versions/%d" % (name, version))
+    version = client.get("/v1/workflows/%s/versions/%d" % (name, version), {"format": 2})
     definition = version["definition"]
     origin = client.get("/v1/runs/" + origin_run_id)
     rerun = ",".join(after(obj.graph, step_to_rerun))

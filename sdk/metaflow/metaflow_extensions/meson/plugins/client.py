@@ -8,7 +8,7 @@ import uuid
 
 from .shared import MesonError as MesonException
 from .shared._client.patience import OutageError
-from .shared.client import ApiError, Client
+from .shared._client.client import ApiError, Client
 
 # Seconds in which a request is repeated. An election of a leader takes about as long.
 PATIENCE = 3.75

@@ -186,7 +186,7 @@ class Deployment:
     def definition(self):
         params = self.parameters()
         return {
-            "format": 1,
+            "format": 2,
             "name": workflow_name(self.name),
             "doc": self.graph.doc or "",
             "params": params,

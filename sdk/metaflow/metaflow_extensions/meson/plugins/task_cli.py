@@ -56,7 +56,7 @@ def step(ctx, step_name, bundle, **options):
     settings = {"env": environment(obj.flow, node, obj.metadata, obj.flow_datastore), "retries": 0}
     request = {
         "definition": {
-            "format": 1,
+            "format": 2,
             "name": workflow_name("%s.%s" % (obj.flow.name, step_name)),
             "nodes": [{"parent": None, "kind": {"step": step_definition(node, command, settings)}}],
             "root": 0,

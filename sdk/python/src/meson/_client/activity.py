@@ -5,11 +5,14 @@ from __future__ import annotations
 import time
 from contextlib import suppress
 from http.client import HTTPException
-from typing import Any
+from typing import TYPE_CHECKING
 
 from .. import MesonError
-from ..client import Client, path
+from .client import Client, path
 from .terminal import plain, without_sequences
+
+if TYPE_CHECKING:
+    from .._schema import CurveView, LiveAttempt, RunDetail
 
 # Iterations are added while fewer tasks are followed.
 _MAX_TASKS = 4
@@ -33,9 +36,9 @@ class Activity:
         self._known: set[_Attempt] = set()
         self._read_at: float | None = None
 
-    def read(self, view: dict[str, Any]) -> list[str]:
+    def read(self, view: RunDetail) -> list[str]:
         """Returns the new lines, each with the name of its step."""
-        live = {(it["step"], it.get("iteration", ""), it["attempt"]): it for it in view["live"]}
+        live = {(it["step"], it.get("iteration") or "", it["attempt"]): it for it in view["live"]}
         has_ended = self._follow(view, [attempt for attempt, it in live.items() if it["state"] == "running"])
         if not has_ended and self._read_at is not None and time.monotonic() - self._read_at < _INTERVAL:
             return []
@@ -45,7 +48,7 @@ class Activity:
         for attempt, task in list(self._followed.items()):
             # The run does not depend on this display.
             with suppress(MesonError, OSError, HTTPException):
-                task.read(self._client, live.get(attempt, {}))
+                task.read(self._client, live.get(attempt))
             # The last lines can arrive after the end, so a task stays for one more round.
             if view["finished_at"] or task.has_ended:
                 task.lines += task.status()
@@ -60,7 +63,7 @@ class Activity:
         running = [task for task in self._followed.values() if not task.has_ended and task.status()]
         return [f"{task.name}: {'  '.join(task.status())}" for task in running[:_MAX_TASKS]]
 
-    def _follow(self, view: dict[str, Any], running: list[_Attempt]) -> bool:
+    def _follow(self, view: RunDetail, running: list[_Attempt]) -> bool:
         """Returns whether the run or a followed step has just ended."""
         steps = [it for it in view["steps"] if it["iterations"] is None and it["attempts"] and it["finished_at"]]
         ended = [(it["name"], "", it["attempts"]) for it in steps]
@@ -91,12 +94,12 @@ class _Task:
         rests = [rest.decode(errors="replace") for _, rest in self._streams.values()]
         return [text for text in map(_plain, [self._progress, self._metrics, *rests]) if text]
 
-    def read(self, client: Client, live: dict[str, Any]) -> None:
-        self._progress = (f"{live['percent']}% " if "percent" in live else "") + live.get("message", "")
+    def read(self, client: Client, live: LiveAttempt | None) -> None:
+        self._progress = (f"{live['percent']}% " if "percent" in live else "") + live.get("message", "") if live else ""
         sizes = {log["stream"]: log["bytes"] for log in client.get(self._logs)}
         for stream in self._streams:
             self._read_stream(client, stream, sizes.get(stream, 0))
-        curves = client.get(*self._curves)["curves"][:_MAX_METRICS]
+        curves: list[CurveView] = client.get(*self._curves)["curves"][:_MAX_METRICS]
         self._metrics = " ".join(
             f"{it['name']}={'NaN' if it['last'] is None else format(it['last'], '.5g')}" for it in curves
         )

@@ -5,11 +5,13 @@ from __future__ import annotations
 import warnings
 from typing import TYPE_CHECKING, Any
 
-from ..client import Client, path
+from .client import Client, path
 from .log_text import blocks
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from .._schema import RunCurves
 
 # The step, the name and the value.
 Value = tuple[int, str, float]
@@ -36,9 +38,9 @@ def download(client: Client, run: str, step: str, iterations: list[str] | None) 
     chosen = [{"iterations": ",".join((iterations or [])[at : at + _ITERATIONS_PER_REQUEST])} for at in starts]
     found: dict[str, list[Value]] = {}
     for query in [{}] if iterations is None else chosen:
-        curves = client.get(path("runs", run, "curves"), {"step": step, "name": "", **query})
-        if curves.get("missing"):
-            warnings.warn(curves["missing"], stacklevel=2)
+        curves: RunCurves = client.get(path("runs", run, "curves"), {"step": step, "name": "", **query})
+        if missing := curves.get("missing"):
+            warnings.warn(missing, stacklevel=2)
         for task in curves["tasks"]:
             iteration = task.removeprefix(f"{run}.{step}.").rpartition(".")[0]
             found[iteration] = continued(found.get(iteration, []), list(_values(client, task)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ..client import Client, path
+from .client import Client, path
 
 
 def blocks(client: Client, task: str, stream: str) -> Iterator[bytes]:

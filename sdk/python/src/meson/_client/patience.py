@@ -42,7 +42,7 @@ class InDoubtError(MesonError):
 def kind_of(method: str, path: str) -> Kind:
     """Returns what happens if a request arrives twice. `Kind` in patience.rs describes the values."""
     request = f"{method} {path.partition('?')[0]}"
-    if re.fullmatch("GET .*|POST /v1/runs/.*/(stacks|verdicts)", request):
+    if re.fullmatch("GET .*|POST /v1/runs/.*/(stacks|verdicts)|POST .*/days/check", request):
         return "read"
     if path.startswith(("/v1/files/", "/v1/bundles/")):
         return "upload"

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from .. import MesonError
-from ..client import Client, path
+from .client import Client, path
 from .terminal import plain
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from .._schema import FailureGroup, RunDetail, RunExplanation
 
 # A step is explained after waiting this many seconds, and again at this interval.
 _PATIENCE = 3
@@ -28,7 +30,7 @@ class Reasons:
         self._explained: set[tuple[str, str]] = set()
         self._succeeded: dict[str, int] = {}
 
-    def read(self, view: dict[str, Any]) -> list[str]:
+    def read(self, view: RunDetail) -> list[str]:
         """Returns a line for each new reason."""
         now, live = time.monotonic(), view.get("live", [])
         steps = {it["step"] for it in live} - {it["step"] for it in live if it["state"] == "running" and "host" in it}
@@ -50,22 +52,22 @@ class Reasons:
         return list(map(plain, new.values()))
 
 
-def of_end(client: Client, view: dict[str, Any]) -> str:
+def of_end(client: Client, view: RunDetail) -> str:
     """Returns the error of a run, and the causes of the iterations that made it fail."""
     lines = [view["error"] or "see its page"]
     looped = [it["name"] for it in view["steps"] if it["iterations"] and it["iterations"]["failed"]]
     failed = view.get("failed_because_of") or []
     with suppress(MesonError):
         for step in [it for it in looped if it in failed]:
-            groups = client.get(path("runs", view["id"], "steps", step, "failures"))["groups"]
+            groups: list[FailureGroup] = client.get(path("runs", view["id"], "steps", step, "failures"))["groups"]
             groups = [it for it in groups if it["message"] not in lines[0]]
             lines += [f"  {step}[{it['iteration']}]: {it['cause']}" for it in groups[:3]]
     return plain("\n".join(lines))
 
 
-def _lines(run: dict[str, Any]) -> Iterator[tuple[tuple[str, str], str]]:
-    if "summary" in run:
-        yield ("", run["state"]), run["summary"]
+def _lines(run: RunExplanation) -> Iterator[tuple[tuple[str, str], str]]:
+    if summary := run.get("summary"):
+        yield ("", run["state"]), summary
     for step in run["steps"]:
         reasons, summary = step["reasons"][:1], step["summary"]
         more = [it["text"] for it in reasons if it["text"] not in summary]

@@ -7,13 +7,19 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from .._values.forms import FLOAT, OBJECT
-from ..client import ApiError, Client, path
-from ..results import _table
-from ..runs import Run
+from .client import ApiError, Client, path
+from .results import _table
+from .runs import Run
 from .terminal import plain
+
+if TYPE_CHECKING:
+    from .._schema import RunDetail, RunScores, RunSummaryPage
+
+    class ScoredRun(RunDetail, RunScores): ...
+
 
 # Number of runs that are read at the same time.
 _PARALLEL = 8
@@ -27,7 +33,7 @@ class RunList(list[Run]):
         """Returns a dict for each run. A metric has the keys `loss` for its last value, `loss.min` and `loss.max`."""
         with ThreadPoolExecutor(_PARALLEL) as threads:
             found = list(filter(None, threads.map(_read, self)))
-        notes = {it["missing"] for it in found if it.get("missing")}
+        notes = {note for it in found if (note := it.get("missing"))}
         for step in {step for it in found for step in it["omitted"]}:
             notes.add(f"step {step} has no single score in some runs; run[{step!r}].metrics() has all values")
         for note in sorted(notes):
@@ -42,8 +48,8 @@ class RunList(list[Run]):
                 name = f"{score['step']}.{score['name']}" if score["name"] in shared else score["name"]
                 if name in taken or any(it in taken or it in logged for it in (f"{name}.min", f"{name}.max")):
                     name += " (metric)"
-                for column, key in [(name, "last"), (f"{name}.min", "min"), (f"{name}.max", "max")]:
-                    row[column] = float("nan") if score[key] is None else score[key]
+                for end, value in [("", score["last"]), (".min", score["min"]), (".max", score["max"])]:
+                    row[name + end] = float("nan") if value is None else value
         return rows
 
     def table(self) -> Any:
@@ -68,7 +74,8 @@ def list_runs(
     given = {"workflow": getattr(workflow, "name", workflow), "state": state, "where": where}
     query = {name: value for name, value in given.items() if value}
     while limit is None or len(found) < limit:
-        page = client.get("/v1/runs", {**query, "limit": _PAGE if limit is None else min(_PAGE, limit - len(found))})
+        count = _PAGE if limit is None else min(_PAGE, limit - len(found))
+        page: RunSummaryPage = client.get("/v1/runs", {**query, "limit": count})
         found.extend(Run(it["id"], client) for it in page["items"])
         query["after"] = page.get("next")
         if not query["after"]:
@@ -76,21 +83,22 @@ def list_runs(
     return found
 
 
-def _read(run: Run) -> dict[str, Any] | None:
+def _read(run: Run) -> ScoredRun | None:
     """Returns the view of a run with its scores. `None`: the run is deleted."""
     try:
-        return {**run._client.get(path("runs", run.id)), **run._client.get(path("runs", run.id, "scores"))}
+        view = {**run._client.get(path("runs", run.id)), **run._client.get(path("runs", run.id, "scores"))}
+        return cast("ScoredRun", view)
     except ApiError as error:
         if error.code != "run_not_found":
             raise
         return None
 
 
-def _facts(run: dict[str, Any]) -> dict[str, Any]:
+def _facts(run: ScoredRun) -> dict[str, Any]:
     """Returns the columns apart from the metrics."""
     times = (run.get("started_at"), run["finished_at"])
     start, end = (datetime.fromisoformat(it.replace("Z", "+00:00")) if it else None for it in times)
-    row = {"run": run["id"], "workflow": run["workflow"], "state": run["state"], "started_at": start}
+    row: dict[str, Any] = {"run": run["id"], "workflow": run["workflow"], "state": run["state"], "started_at": start}
     row["seconds"] = (end - start).total_seconds() if start and end else None
     for name, value in run["settings"].items():
         row.update(_flat(f"params.{name}", value))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .._runtime.warning import warn_user
-from ..client import Client, path
+from .client import Client, path
 
 # A generated id has at least this many characters after the name of its workflow.
 _GENERATED = 12

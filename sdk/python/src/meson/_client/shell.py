@@ -13,11 +13,14 @@ import shutil
 import sys
 from typing import Any
 
+from .. import MesonError
+
 
 class Shell:
     """Uses the folder of `mesond dev`. If it is missing or not private, the coordinator runs elsewhere."""
 
-    def __init__(self, cluster: dict[str, Any]) -> None:
+    def __init__(self, cluster: dict[str, Any], given: dict[str, str] | None = None) -> None:
+        self._given = given
         folder = cluster.get("shells")
         self._folder = folder if folder and _is_private(folder) else None
         self.is_shared = self._folder is not None
@@ -44,9 +47,16 @@ class Shell:
         # The coordinator refuses such a name later, with a better message.
         if self._folder is None or os.path.dirname(name) not in ("", "runs"):
             return
-        path = os.pathsep.join([*_interpreter(self._folder), os.environ.get("PATH", os.defpath)])
-        texts = {**variables(), **({"PATH": path} if _is_text(path) else {})}
-        _replace(os.path.join(self._folder, name), json.dumps(texts), 0o600)
+        try:
+            texts = _with_interpreter(self._folder) if self._given is None else self._given
+            _replace(os.path.join(self._folder, name), json.dumps(texts), 0o600)
+        except OSError as error:
+            raise MesonError(f"cannot write the variables for the steps to {self._folder}: {error}") from None
+
+
+def _with_interpreter(shells: str) -> dict[str, str]:
+    path = os.pathsep.join([*_interpreter(shells), os.environ.get("PATH", os.defpath)])
+    return {**variables(), **({"PATH": path} if _is_text(path) else {})}
 
 
 def variables() -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..client import Client, path
+from .client import Client, path
 
 
 def is_own(client: Client, owner: str) -> bool:

@@ -1,4 +1,4 @@
-"""Converts the strings that a coordinator has left, as for a workflow that release 0.4 has deployed."""
+"""Converts the strings that a coordinator has left, as for a workflow that release 0.4 to 0.6 has deployed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .._graph import forms, parameters
 from .._values.forms import OBJECT
 
 if TYPE_CHECKING:
-    from ..workflows import Workflow
+    from .._entry.workflows import Workflow
 
 
 def converted(workflow: Workflow, named: dict[str, Any]) -> dict[str, Any]:
@@ -22,7 +22,7 @@ def converted(workflow: Workflow, named: dict[str, Any]) -> dict[str, Any]:
     texts = {name: value for name, value in named.items() if type(value) is str}
     hints, signature = parameters.hints_of(function) if texts else {}, inspect.signature(function).parameters
     for name, text in texts.items():
-        if workflow.parameters == "text" and forms.has_objects(forms.of(hints.get(name, str), _tag)):
+        if workflow._given.get("parameters") == "text" and forms.has_objects(forms.of(hints.get(name, str), _tag)):
             continue
         if parameters.is_parsed_on_agent(hint := hints.get(name, type(signature[name].default))):
             texts[name] = _parse(name, text, parameters.classes_of(hint))

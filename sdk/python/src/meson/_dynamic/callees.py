@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-import json
 import os
 import pickle
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from .. import MesonError, flow, lowering, pickles
-from .._graph import catalog
+from .. import MesonError
+from .._graph import catalog, flow, lowering
+from .._graph.flow import Call
+from .._values import pickles
 from .._values.uploads import Uploads
-from ..flow import Call
-from ..options import IN_IMAGE
-from ..placeholders import Placeholder, Source
+from . import fingerprints
 from .fragments import ARGUMENTS, Fragment
+from .inheritance import Inheritance
 
 if TYPE_CHECKING:
     from .._graph.compiler import Compiler
+    from .._schema import Cache, Function, PackageFormat, Packages
 
 
 class Registered(NamedTuple):
@@ -29,38 +30,32 @@ class Registered(NamedTuple):
 class Callees:
     """Stands for the `Compiler` of a graph, which needs the machine of the user."""
 
-    def __init__(self, params: list[str], uploads: Uploads) -> None:
-        self._root = os.path.join(os.environ["MESON_SANDBOX"], "work")
-        with open(os.path.join(self._root, os.environ[catalog.CATALOG]), encoding="utf-8") as file:
-            self._catalog = json.load(file)
+    def __init__(self, root: str, found: dict[str, Any], params: list[str], uploads: Uploads) -> None:
+        self._root, self._catalog = root, found
         self.defaults: dict[str, Any] = pickle.loads(pickles.from_text(self._catalog["defaults"]))
         self.folder: str = self._catalog["folder"]
-        self.inherits: bool = self._catalog.get("inherits", False)
         self.uploads = uploads
         self._params = [flow.Parameter(name, "any", False) for name in params]
 
+    def inheritance(self) -> Inheritance | None:
+        return Inheritance()
+
     def nodes(self, fragment: Fragment, taken: set[str]) -> list[dict[str, Any]]:
         """Returns the nodes of a call, whose steps and variables have none of the `taken` names."""
-        for call in fragment.calls:
-            if IN_IMAGE in call.fields.get("env", ()):
-                continue
-            if packages := self._packages(call):
-                call.arguments[catalog.PACKAGES] = Placeholder(Source(packages[3:-2].strip(), "the packages"))
-            elif IN_IMAGE in os.environ and call.fields.get("flavour") in ("batches", "concat"):
-                call.fields["env"] = {**call.fields["env"], IN_IMAGE: os.environ[IN_IMAGE]}
         taken = {*taken, *self._catalog["names"], ARGUMENTS.name}
         later = {step["name"] for step in self._catalog["callees"].values()}
         return lowering.nodes(fragment.flow, self._params, cast("Compiler", self), taken, later)
 
-    def _packages(self, call: Call) -> Any:
-        if call.step.packages is None:
-            return self._catalog["own_packages"] if call.fields.get("flavour") in ("batches", "concat") else None
-        if catalog.packages_key(call) not in self._catalog["packages"]:
-            raise MesonError(
-                "its packages were unknown when the run was submitted; set them, with `where`, `pool` and `region`, "
-                "in @step or in the `defaults` of the workflow"
-            )
-        return self._catalog["packages"][catalog.packages_key(call)]
+    def key(self, nodes: list[dict[str, Any]], known: Container[str]) -> str:
+        """Returns the text by which a function that runs again recognizes these nodes. Its run has the `known` ones."""
+        return fingerprints.of_json(nodes)
+
+    def sent(self, nodes: list[dict[str, Any]]) -> dict[str, object]:
+        """Returns the field of a `Callee` with these nodes."""
+        return {"flow": nodes}
+
+    def packages(self, call: Call, format: PackageFormat, file: str) -> Packages | None:
+        return {"format": format, "file": self._relative(file)}
 
     def find(self, callee: Any) -> dict[str, Any]:
         """Returns the step that the machine of the user has compiled for a function or a workflow."""
@@ -72,21 +67,29 @@ class Callees:
             )
         return found
 
-    def argv(self, call: Call) -> list[str]:
-        argv = self.find(call.step)["kind"]["command"]["argv"]
-        options = {**json.loads(argv[4] if argv[4:] else "{}"), "value": call.step.returns_value, **call.options}
-        return [*argv[:4], json.dumps(options)]
+    def function(self, call: Call) -> Function:
+        target, options = self._compiled(self.find(call.step)["kind"]["command"])
+        return lowering.function(target, {**options, "value": call.step.returns_value, **call.options})
 
-    def files(self, call: Call) -> dict[str, str]:
-        """Returns the files that decide the result of a step. For a program, these are all."""
+    def _compiled(self, command: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+        """Returns the target and the options of a function in the catalog."""
+        options = command["function"].get("options", ())
+        return command["function"]["target"], {name: value for it in options for name, value in it.items()}
+
+    def cache(self, call: Call) -> Cache:
+        """Returns what decides the result of a step. For a program, these are all files."""
         listed = {path: self._catalog["files"][path] for file in call.step.files for path in self._below(file)}
-        return {**(self._catalog["files"] if call.is_program else self.find(call.step)["cache"]["files"]), **listed}
+        known: Cache = {"files": self._catalog["files"]} if call.is_program else self.find(call.step)["cache"]
+        return {**known, "files": {**known["files"], **listed}}
 
     def bundle_path(self, call: Call) -> Callable[[str], str]:
         return lambda file: self._below(file)[0]
 
+    def _relative(self, file: str) -> str:
+        return os.path.relpath(os.path.join(self._root, file), self._root)
+
     def _below(self, file: str) -> list[str]:
-        path = os.path.relpath(os.path.join(self._root, file), self._root)
+        path = self._relative(file)
         found = [it for it in self._catalog["files"] if path in (".", it) or it.startswith(f"{path}/")]
         if not found:
             raise MesonError(

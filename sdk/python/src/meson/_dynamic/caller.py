@@ -17,13 +17,14 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from .. import MesonError
 from .._graph.checks.later_reads import Position, is_plain
+from .._graph.flow import Call
+from .._graph.placeholders import at_line, user_line
+from .._graph.steps import RESULT, Step
 from .._runtime import context
 from .._runtime.functions import completed, is_async, unwrapped
-from .._values.forms import LISTS, OBJECT, is_a, is_file
+from .._values.forms import LISTS, OBJECT, RESULTS, is_a, is_file
+from .._values.typed import TYPES, VALUE
 from .._values.uploads import Uploads
-from ..flow import Call
-from ..placeholders import at_line, user_line
-from ..steps import RESULT, Step
 from . import sites, tasks
 from .annotations import converted
 from .fragments import AFTER, Fragment
@@ -32,7 +33,7 @@ from .inheritance import Inheritance
 from .state import State
 
 if TYPE_CHECKING:
-    from ..workflows import Workflow
+    from .._entry.workflows import Workflow
 
 # See `CALLS` in crates/core/src/run/limits.rs.
 MAX_CALLS = 100_000
@@ -118,7 +119,7 @@ class Caller(ABC):
     def _add_workflow(self, workflow: Workflow | str, params: dict[str, object], options: dict[str, Any]) -> Any: ...
 
     def run(self, workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any], is_exact: bool) -> Any:
-        """Calls the function, and waits for its calls. Returns its result as JSON; a graph needs it inexact."""
+        """Calls the function, and waits for its calls. Returns its result as JSON. `is_exact`: no graph reads it."""
         thread, is_nested = self._thread[1], self._thread[1] in context.callers
         function = workflow.__wrapped__
         self._state, self._code = State(function, self.warn), getattr(unwrapped(function)[-1], "__code__", None)
@@ -375,7 +376,10 @@ class Caller(ABC):
         for key in future._keys:
             value = _as_list(value) if isinstance(key, int) else value
             if isinstance(value, dict) and (
-                OBJECT in value or [*value] == [LISTS] or "$artifact" in value or is_file(value)
+                OBJECT in value
+                or [*value] in ([LISTS], [RESULTS], [VALUE, TYPES])
+                or "$artifact" in value
+                or is_file(value)
             ):
                 value = self._files.encode("part", self._whole(value)[key], "", exact=True)
             else:

@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
-from ..steps import RESULT
-from ..values import writer
+from .._graph.steps import RESULT
+from .._values.values import writer
 from .journal import CallId, Execution, Journal
 from .link import Link, leave
 

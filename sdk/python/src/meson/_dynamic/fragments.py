@@ -10,16 +10,17 @@ import os
 from collections.abc import Callable
 from typing import Any, cast
 
-from .. import MesonError, flow
+from .. import MesonError
+from .._graph import flow
 from .._graph.checks import used_again
 from .._graph.checks.later_reads import Position
+from .._graph.flow import Call, ForEach
+from .._graph.options import _DEFAULT_RESOURCES
+from .._graph.placeholders import Placeholder, Source, Text, has_placeholder, source_of
 from .._graph.recording import Recorder
+from .._graph.steps import RESULT, WAITING_CPUS, Step
 from .._shipping.targets import decorators_above
 from .._values.uploads import Uploads
-from ..flow import Call, ForEach
-from ..options import _DEFAULT_RESOURCES
-from ..placeholders import Placeholder, Source, Text, has_placeholder, source_of
-from ..steps import RESULT, WAITING_CPUS, Step
 from .futures import Future
 from .sites import Site
 
@@ -46,7 +47,7 @@ class Fragment:
         self.lists: set[str] = set()
         # The state of the workflow function at the call, until the call is recorded.
         self.position: Position | None = None
-        # The value of `USED_AGAIN` for its step.
+        # The field `used_again` of its step.
         self.used_again = ""
 
     def record(
@@ -164,9 +165,10 @@ class Fragment:
         if isinstance(value, dict):
             return {name: self._words(name, item) for name, item in value.items()}
         if isinstance(value, list):
-            return [self._words("" if field == "argv" and not number else field, it) for number, it in enumerate(value)]
+            is_command = field in ("argv", "hive")
+            return [self._words("" if is_command and not number else field, it) for number, it in enumerate(value)]
         if isinstance(value, Text):
             return Text([self._words("", it) for it in value.parts])
-        if isinstance(value, str) and field in ("argv", "args", "message"):
+        if isinstance(value, str) and field in ("argv", "hive", "args", "message"):
             return self._argument("message" if field == "message" else "word", value)
         return value.replace("${{", "$${{") if isinstance(value, str) else value

@@ -8,7 +8,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
 from .. import MesonError
-from ..placeholders import user_line
+from .._graph.placeholders import user_line
 
 if TYPE_CHECKING:
     from .caller import Caller

@@ -15,9 +15,12 @@ from collections.abc import Callable, Coroutine, Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from .. import MesonError, flow, local
-from .._graph import declarations, parameters
+from .. import MesonError
+from .._client.results import StepResult
+from .._graph import flow, parameters
+from .._graph.placeholders import RUN_ID, SCHEDULED
 from .._graph.recording import add_workflow
+from .._local import local
 from .._local.scope import Known, resolve
 from .._runtime import context, event_loop
 from .._runtime.failures import StepFailed
@@ -25,8 +28,6 @@ from .._runtime.functions import Function, finished, is_async, is_pending
 from .._runtime.warning import warn_user
 from .._values.encoding import decode
 from .._values.uploads import Uploads
-from ..placeholders import RUN_ID, SCHEDULED
-from ..results import StepResult
 from . import tasks
 from .caller import Caller
 from .fragments import ARGUMENTS, Fragment
@@ -34,8 +35,9 @@ from .futures import Future, Pending, futures_in
 from .sites import Site
 
 if TYPE_CHECKING:
-    from ..results import Row
-    from ..workflows import Workflow
+    from .._client.results import Row
+    from .._entry.workflows import Workflow
+    from .._local.world import World
 
 
 class _Refused(BaseException):
@@ -43,11 +45,11 @@ class _Refused(BaseException):
 
 
 class Here(Caller):
-    def __init__(self, workflow: Workflow) -> None:
+    def __init__(self, workflow: Workflow, world: World) -> None:
         super().__init__(workflow.defaults, Uploads())
         self._workflow = workflow
-        self._local = local._Local(self._files)
-        self._known = dict(self._local._run)
+        self._local = local._Local(self._files, world)
+        self._known = dict(world.run)
         self.run_id, self.scheduled_at = self._known[RUN_ID], decode(self._known[SCHEDULED])
         self.folder = os.getcwd()
         self._refusal = ""
@@ -228,14 +230,13 @@ def _within(
             error = thrown
 
 
-def run(workflow: Workflow, given: dict[str, object]) -> local.LocalRun:
-    here = Here(workflow)
+def run(workflow: Workflow, given: dict[str, object], world: World) -> local.LocalRun:
+    here = Here(workflow, world)
     declared, values = parameters.of(workflow, given, here._files)
-    strings = [name for name, it in values.items() if isinstance(it, str)]
-    declarations.add(flow.Recorded(workflow, declared, flow.Block(), None), here._files, strings)
+    parameters.declare(workflow, declared, here._files)
     result = here.result({it.name: value for it, value in parameters.bound(workflow.name, declared, values).items()})
     steps = {
         name: StepResult(name, rows[-1]["state"], True, rows, decode, local._logged)
         for name, rows in here.rows().items()
     }
-    return local.LocalRun(steps, result)
+    return local.LocalRun(steps, result, world)

@@ -11,6 +11,7 @@ from typing import Any
 from .._graph.inheritance import CHOSEN, FILES, MAX_SCRIPTS, ORDER, REMEDY, SAME_MODE, Earlier, hands_on, order
 from .._graph.workdir import is_in_place
 from .._runtime.failures import Cancelled
+from .._shipping.project import is_script
 from .fragments import Fragment
 from .futures import CancelledError, Future, Pending, futures_in
 
@@ -26,7 +27,7 @@ class Inheritance:
 
     def add(self, fragment: Fragment, outputs: Future[Any]) -> None:
         """Notes a call. If it is a script, adds its inputs."""
-        if fragment.calls[0].fields.get("flavour") == "script":
+        if is_script(fragment.calls[0].fields):
             mode = is_in_place(fragment.calls[0].fields)
             if CHOSEN in fragment.calls[0].fields and self._modes - {mode}:
                 message = f"the call{fragment.place} does not get all files of earlier scripts; {SAME_MODE}"

@@ -20,26 +20,26 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
-from .. import MesonError, _stored, flow
-from .._graph import catalog
+from .. import MesonError, _stored
+from .._agent.call import NOT_RETRIED
+from .._graph import flow
+from .._graph.placeholders import user_line
 from .._graph.recording import add_run
+from .._graph.steps import RESULT
 from .._runtime import exceptions
 from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout, failed_call
-from .._runtime.functions import USED_AGAIN
+from .._shipping.project import command_of
 from .._values import container
 from .._values.forms import is_a
 from .._values.uploads import Uploads
-from ..call import NOT_RETRIED
-from ..placeholders import user_line
-from ..steps import RESULT
-from ..values import writer
+from .._values.values import of_step, writer
 from . import fingerprints, guards
-from .callees import Callees, Registered
+from .callees import Registered
 from .caller import MAX_CALLS, Caller
 from .exchange import Exchange, stop
+from .format_1 import read_callees
 from .fragments import Fragment
 from .futures import Future, Pending, futures_in
-from .inheritance import Inheritance
 from .journal import TIMED, CallId, Journal
 from .link import Link, leave
 from .loop import Loop
@@ -51,13 +51,15 @@ from .timeline import Expected, Timeline
 from .transfers import Transfers
 
 if TYPE_CHECKING:
-    from ..workflows import Workflow
+    from .._entry.workflows import Workflow
 
 # Seconds after its last recorded call at which a cancelled function is interrupted.
 _INTERRUPT = 2
 # Seconds for the awaited calls of a function that has failed.
 _FINISH_WITHIN = 300
 _CANCELLED = "a user has cancelled the run"
+# An argument of a call. See crates/core/src/definition/callee.rs.
+USED_AGAIN = "MESON_USED_AGAIN"
 _OLD_RULES = "the run began below cluster version 5; start a new run"
 _REMEDY = (
     "a workflow function must make the same calls each time, so move clocks, random numbers and the reading of "
@@ -82,13 +84,14 @@ class _Unsent:
 class Remote(Caller):
     def __init__(self, workflow: Workflow) -> None:
         files = Uploads(container.scratch())
-        self._callees = Callees(list(inspect.signature(workflow.__wrapped__).parameters), files)
+        files.keeps_types = of_step().keeps_types
+        self._callees = read_callees(list(inspect.signature(workflow.__wrapped__).parameters), files)
         super().__init__(self._callees.defaults, files)
         self.run_id, self.folder = os.environ["MESON_RUN"], self._callees.folder
-        self.scheduled_at = datetime.fromisoformat(os.environ[catalog.SCHEDULED_AT].replace("Z", "+00:00"))
+        self.scheduled_at = datetime.fromisoformat(os.environ["MESON_RUNTIME_SCHEDULED_AT"].replace("Z", "+00:00"))
         self._link, self._journal = Link(), Journal()
         self.transfers = Transfers(self._link, files)
-        self._inheritance = Inheritance() if self._callees.inherits else None
+        self._inheritance = self._callees.inheritance()
         self.position = 0
         self._origins = Origins()
         self._keys: dict[object, str] = {}
@@ -188,7 +191,7 @@ class Remote(Caller):
         if shape is None or shape not in self._keys:
             nodes = self._callees.nodes(fragment, set())
             self.transfers.refuse_own_paths(nodes)
-            self._keys[shape] = fingerprints.of_json(nodes)
+            self._keys[shape] = self._callees.key(nodes, self._journal.callees)
         return self._keys[shape]
 
     def _can_send(self) -> bool:
@@ -229,7 +232,7 @@ class Remote(Caller):
             if call.key not in journal.callees:
                 nodes = self._callees.nodes(call.fragment, {name for steps in journal.steps for name in steps})
                 _pass_later_uses(nodes)
-                callee = {"key": call.key, "nodes": nodes, "result": call.result.name}
+                callee = {"key": call.key, **self._callees.sent(nodes), "result": call.result.name}
                 self._exchange.commit({"define": {"number": len(journal.steps), "callee": callee}})
             fingerprint = "".join(halves)
             recorded = {
@@ -439,11 +442,10 @@ class Remote(Caller):
 
 
 def _pass_later_uses(nodes: list[dict[str, Any]]) -> None:
-    """Lets the functions of a callee get `USED_AGAIN` from each call. Fingerprints and keys do not contain it."""
+    """Lets the functions of a callee get `used_again` from each call. Fingerprints and keys do not contain it."""
     for step in (it["kind"]["step"] for it in nodes if "step" in it["kind"]):
-        if "meson.call" in step["kind"].get("command", {}).get("argv", ()):
-            value = f'${{{{ has(call.{USED_AGAIN}) ? call.{USED_AGAIN} : "" }}}}'
-            step["env"] = {**step.get("env", {}), USED_AGAIN: value}
+        if "function" in command_of(step):
+            step["used_again"] = f'${{{{ has(call.{USED_AGAIN}) ? call.{USED_AGAIN} : "" }}}}'
 
 
 def _exception(failure: dict[str, Any]) -> Exception:
@@ -472,7 +474,7 @@ def run(workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) 
     tempfile.tempdir = tempfile.mkdtemp(dir=container.scratch())
     remote = Remote(workflow)
     try:
-        result = remote.run(workflow, positional, named, catalog.FOR_GRAPH not in os.environ)
+        result = remote.run(workflow, positional, named, "MESON_RUNTIME_FOR_GRAPH" not in os.environ)
     except (Cancelled, asyncio.CancelledError) as error:
         remote._wait_for_all()
         if remote.is_cancelled or isinstance(error, Cancelled):

@@ -12,7 +12,7 @@ from types import CodeType, FrameType
 from typing import Any, NamedTuple
 
 from .._graph import frames, source
-from ..placeholders import Place, user_line
+from .._graph.placeholders import Place, user_line
 from . import guards
 
 # The functions of asyncio that take coroutines.

@@ -11,9 +11,9 @@ from types import CoroutineType, FrameType
 from typing import Any
 from weakref import WeakSet
 
+from .._graph.placeholders import Place
 from .._runtime import context
 from .._runtime.failures import Cancelled
-from ..placeholders import Place
 from . import sites
 
 _numbers = itertools.count()

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import json
 import os
+import re
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from .. import MesonError
 from .._values import container, long
 from .._values.encoding import decode
-from .._values.forms import FILE, KINDS, is_file
+from .._values.forms import FILE, KINDS, RESULTS, is_file
 from .._values.uploads import Uploads
 from .futures import futures_in
 from .link import Link
 
-_STORED = '"$artifact"'
+_STORED = re.compile(r'"\$(artifact|results)": \{')
 # A longer argument is a file. One with stored files must be downloaded for that, so it can be longer.
 _INLINE_BYTES, _OUTPUT_BYTES, _WITH_STORED_BYTES = 16 << 10, 32 << 10, 256 << 10
 _INLINE_DEPTH = 90
@@ -30,20 +32,27 @@ class Transfers:
         """Uploads the files in JSON, and returns it with references. It becomes short, unless it has futures."""
         if next(futures_in(value), None) is None:
             text = json.dumps(value)
-            limit = _OUTPUT_BYTES if is_output else _WITH_STORED_BYTES if _STORED in text else _INLINE_BYTES
+            limit = _OUTPUT_BYTES if is_output else _WITH_STORED_BYTES if _STORED.search(text) else _INLINE_BYTES
             if len(text) > limit or long.depth(value) > _INLINE_DEPTH:
-                value = self._files.store(name, self._link.ask("fetch", value) if _STORED in text else value)
+                value = self._files.store(name, self._fetched(value) if _STORED.search(text) else value)
         files = list(long.files_in(value))
         for file, stored in zip(files, self._link.ask("store", files) if files else ()):
             file.clear()
             file.update(stored)
         return value
 
+    def _fetched(self, value: Any) -> Any:
+        """Returns a copy of JSON with downloaded files. A message is limited, so it has only the references."""
+        references: list[Any] = []
+        _replace_references(value, references.append)
+        fetched = iter(self._link.ask("fetch", references))
+        return _replace_references(value, lambda _: next(fetched))
+
     def read(self, value: Any) -> Any:
         """Returns the Python value of a result."""
-        if _STORED not in json.dumps(value):
+        if not _STORED.search(json.dumps(value)):
             return decode(value)
-        fetched = self._link.ask("fetch", value)
+        fetched = self._fetched(value)
         value = decode(fetched)
         # A long loop would fill the disk.
         for path in [it[FILE] for it in long.files_in(fetched)]:
@@ -62,3 +71,13 @@ class Transfers:
         if isinstance(value, (list, dict)) and not is_file(value):
             for item in value.values() if isinstance(value, dict) else value:
                 self.refuse_own_paths(item)
+
+
+def _replace_references(value: Any, replace: Callable[[Any], object]) -> Any:
+    if isinstance(value, list):
+        return [_replace_references(it, replace) for it in value]
+    if not isinstance(value, dict):
+        return value
+    if [*value] in (["$artifact"], [RESULTS]):
+        return replace(value)
+    return {key: _replace_references(it, replace) for key, it in value.items()}

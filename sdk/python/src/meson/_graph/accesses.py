@@ -7,10 +7,9 @@ from collections.abc import Iterable
 from types import FrameType
 from typing import Any, NamedTuple
 
-from .. import flow
-from ..placeholders import Place
-from . import frames, source
+from . import flow, frames, source
 from .frames import MISSING, Scope
+from .placeholders import Place
 from .state import Change, Snapshot
 
 # The id of an object and a key in it, or LOCAL and the name of a variable. The key is MISSING if it is unknown.

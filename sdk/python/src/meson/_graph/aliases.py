@@ -5,16 +5,13 @@ from __future__ import annotations
 import os
 from typing import Any
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._runtime.context import adds_steps
-from .._values.uploads import Uploads
-from ..flow import Call
-from ..placeholders import Placeholder, user_line
-from ..returned import AS_FILE, NAME, NOTHING_TO_PROMOTE, check_alias
+from .._shipping.returned import AS_FILE, NAME, check_alias
+from . import flow
+from .flow import Call
+from .placeholders import Placeholder, user_line
 from .programs import add_step, passing_step
-
-# The versions that local runs of this process have promoted, by alias. They do not see those of a cluster.
-_local: dict[str, list[dict[str, Any]]] = {}
 
 
 @adds_steps
@@ -34,21 +31,12 @@ def alias(alias: str, *, name: str | None = None, title: str | None = None, owne
     if owner is not None:
         raise MesonError(f"cannot call alias(){user_line()}: a run reads the aliases of its own owner; remove `owner`")
     call = _add("alias", alias, {"outputs": ["artifact", "id"], "name": name, "title": title})
-    call.run_locally = lambda *_: _local.get(alias, [{"artifact": None, "id": None}])[-1]
     return Placeholder(call)["artifact"]
 
 
 @adds_steps
 def promote(file: object, alias: str, *, name: str | None = None, title: str | None = None) -> Any:
     """Lets an alias name a result of a step, like a model or a path. Returns the id of this version."""
-
-    def run_locally(inputs: dict[str, Any], _: Uploads) -> dict[str, Any]:
-        if inputs["of"] is None:
-            raise MesonError(NOTHING_TO_PROMOTE)
-        versions = _local.setdefault(alias, [])
-        versions.append({"artifact": inputs["of"], "id": f"local-{len(versions) + 1}"})
-        return {"id": versions[-1]["id"]}
-
     check_alias("promote", alias, user_line())
     if not flow.is_open():
         raise MesonError(f"cannot call promote(){user_line()} outside of a workflow; write run.promote({alias!r})")
@@ -58,7 +46,6 @@ def promote(file: object, alias: str, *, name: str | None = None, title: str | N
         flow.add(stored)
         inputs = {"of": Placeholder(stored)}
         call = _add("promote", alias, {"outputs": ["id"], "inputs": inputs, "name": name, "title": title})
-    call.run_locally = run_locally
     return Placeholder(call)
 
 

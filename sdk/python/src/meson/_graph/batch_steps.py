@@ -1,33 +1,31 @@
 """`batches` and `concat` in a workflow: each adds a step that runs the program in `batching`.
 
-The language does the same in crates/dsl/src/prelude/steps.star and crates/dsl/src/batches.rs.
+crates/core/src/complete/batches.rs completes these steps.
 """
 
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._runtime.context import adds_steps
-from .._values import long
+from .._values import long, typed
 from .._values.encoding import decode
 from .._values.forms import FILE, is_file
 from .._values.uploads import Uploads
 from ..batching import join, kinds
 from ..batching.divide import check_file, check_size, divide
 from ..batching.kinds import Reading
-from ..options import IN_IMAGE, auto
-from ..placeholders import Placeholder, has_placeholder, keys_of, source_of, user_line
+from . import flow
+from .options import auto
+from .placeholders import Placeholder, has_placeholder, keys_of, source_of, user_line
 from .programs import add_step
 
 if TYPE_CHECKING:
-    from ..placeholders import Source
+    from .placeholders import Source
 
-_PROGRAM = ["python3", "-m", "meson.batching"]
 _OPTIONS = (
     "name",
     "title",
@@ -44,11 +42,6 @@ _OPTIONS = (
 )
 # A longer list is a file, and not a part of the definition.
 _MAX_LITERAL_BYTES = 64 << 10
-# See `PAGES` in crates/core/src/run/limits.rs.
-_PAGES = 2_500
-# As in `packages`.
-_PACKAGES = "python_environment"
-_PLACE = ("where", "regions", "pool", "owner")
 
 # Results outside of workflows can be paths in these folders. They are deleted when Python ends.
 _kept: list[Uploads] = []
@@ -84,7 +77,8 @@ def batches(
         raise MesonError(f"cannot call batches(){user_line()}: {error}") from None
     if not flow.is_open():
         files = Uploads()
-        found = [decode(it) for it in divide(files.encode("items", items, user_line()), size, reading, files.new_path)]
+        encoded = files.encode("items", items, user_line(), is_for_program=True)
+        found = [decode(it) for it in divide(encoded, size, reading, files.new_path)]
         _keep(files, found)
         return found
     if not isinstance(items, Placeholder) and isinstance(items, os.PathLike) and isinstance(size, int):
@@ -127,9 +121,8 @@ def concat(
     inputs = {"results": results, **({"skip_missing": skip_missing} if skip_missing is not False else {})}
     if not flow.is_open():
         files = Uploads()
-        found = decode(
-            _join_locally({**files.encode("results", inputs, user_line()), **reading.inputs()}, files)["result"]
-        )
+        encoded = files.encode("results", inputs, user_line(), is_for_program=True)
+        found = decode(_join_locally({**encoded, **reading.inputs()}, files)["result"])
         _keep(files, [found])
         return found
     call = _add("concat", "join", inputs, ["result", "missing", "next"], reading, options)
@@ -203,16 +196,18 @@ def _add(
 ) -> flow.Call:
     own = {"inputs": {**inputs, **reading.inputs()}, "outputs": outputs, "read_only_inputs": True}
     resources = auto(cpus=0.5, mem="1g", max_mem="16g")
-    return add_step(function, {"command": {"argv": [*_PROGRAM, job]}}, {"resources": resources, **options, **own})
+    return add_step(function, {"command": {"batches": job}}, {"resources": resources, **options, **own})
 
 
 def _divide_locally(inputs: dict[str, Any], files: Uploads) -> dict[str, Any]:
+    inputs = typed.for_batches(inputs)
     found = list(divide(inputs["items"], inputs["size"], Reading.of(inputs), files.new_path))
     kinds.check_files(found)
     return {"batches": found}
 
 
 def _join_locally(inputs: dict[str, Any], files: Uploads) -> dict[str, Any]:
+    inputs = typed.plain(inputs)
     results, missing = join.labeled(inputs["results"], 0, inputs.get("skip_missing", False), files.new_path)
     result = join.join(results, Reading.of(inputs), files.new_path)
     if is_file(result) and kinds.is_stored_list(result[FILE]):
@@ -225,50 +220,3 @@ def divided(values: object) -> Source | None:
     call = source_of(values) if isinstance(values, Placeholder) else None
     items = call.arguments["items"] if isinstance(call, flow.Call) and call.run_locally is _divide_locally else None
     return source_of(items) if isinstance(items, Placeholder) and not keys_of(items) else None
-
-
-def complete(nodes: list[dict[str, Any]]) -> None:
-    """Gives both steps the packages and the place of the steps that they work for, and lets `concat` read pages."""
-    steps = {node["kind"]["step"]["name"]: node["kind"]["step"] for node in nodes if "step" in node["kind"]}
-    for number, node in enumerate(list(nodes)):
-        step = node["kind"].get("step")
-        if step is None or not (job := _job(step)):
-            continue
-        data = step["inputs"]["items" if job == "divide" else "results"]
-        sources = [steps[name] for name in re.findall(r"(?<![\w.])(\w+)\.", data) if name in steps]
-        _adopt(step, [*(it for it in _users(nodes, step["name"]) if not _job(it)), *sources])
-        if job == "join" and sources and re.fullmatch(r"\$\{\{ \w+\.\w+ \}\}", data):
-            nodes.append({"parent": number, "kind": node["kind"]})
-            until = f"{step['name']}.next == null"
-            node["kind"] = {"repeat": {"body": len(nodes) - 1, "until": until, "max_rounds": _PAGES}}
-
-
-def _job(step: dict[str, Any]) -> str:
-    argv = step["kind"].get("command", {}).get("argv", []) if isinstance(step["kind"], dict) else []
-    return str(argv[-1]) if argv[:-1] == _PROGRAM else ""
-
-
-def _users(nodes: list[dict[str, Any]], name: str) -> Iterator[dict[str, Any]]:
-    """Returns the steps in the loops over the batches of a step."""
-    inside = set()
-    for number, node in enumerate(nodes):
-        over = node["kind"].get("for_each", {}).get("over", [])
-        if node["parent"] in inside or any(items == {"computed": f"{name}.batches"} for _, items in over):
-            inside.add(number)
-            if "step" in node["kind"]:
-                yield node["kind"]["step"]
-
-
-def _adopt(step: dict[str, Any], neighbors: list[dict[str, Any]]) -> None:
-    if _PACKAGES in step["inputs"] or IN_IMAGE in step["env"] or any(step.get(name) for name in _PLACE):
-        return
-    tasks = [
-        it for it in neighbors if isinstance(it["kind"], dict) and it["kind"].keys() & {"command", "docker", "spark"}
-    ]
-    # The name of an image can depend on the variable of a loop, which this step is not in.
-    in_images = [it for it in tasks if "${{" not in it.get("env", {}).get(IN_IMAGE, "${{").replace("${{ params.", "")]
-    for model in [*(it for it in tasks if _PACKAGES in it.get("inputs", {})), *in_images, *tasks][:1]:
-        if model in in_images:
-            step["env"] = {**step["env"], IN_IMAGE: model["env"][IN_IMAGE]}
-        step.update({name: model[name] for name in _PLACE if name in model})
-        step["inputs"].update({name: it for name, it in model.get("inputs", {}).items() if name == _PACKAGES})

@@ -14,13 +14,13 @@ from functools import partial
 from types import FrameType, SimpleNamespace
 from typing import Any
 
-from .. import MesonError, flow
-from ..flow import Block, Call, Unclear, When
-from ..placeholders import Computed, Place, Placeholder, keys_of, placeholders_in, refusal, source_of
-from ..returned import CONDITION, NAME, OTHERWISE
-from . import evidence, frames, source
+from .. import MesonError
+from .._shipping.returned import CONDITION, NAME, OTHERWISE
+from . import evidence, flow, frames, source
 from .accesses import Accesses, Slot, slot_of
+from .flow import Block, Call, Unclear, When
 from .frames import MISSING
+from .placeholders import Computed, Place, Placeholder, keys_of, placeholders_in, refusal, source_of
 from .programs import passing_step
 from .state import Change, Holder, Snapshot, differ, nested
 from .uses import Uses

@@ -1,33 +1,33 @@
-"""`cache_key(...)`: lets the user decide what a cached result depends on.
-
-crates/core/src/definition/cache.rs reads the form that all releases share.
-"""
+"""`cache_key(...)`: lets the user decide what a cached result depends on."""
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from .. import MesonError
+
+if TYPE_CHECKING:
+    from .._schema import Cache
 
 
 class CacheKey(NamedTuple):
     version: str | None
     ignored: tuple[str, ...]
 
-    def entries(self, step: str, arguments: Collection[str]) -> dict[str, str]:
-        """Returns its part of `cache.files` for a step with these arguments."""
+    def add_to(self, cache: Cache, step: str, arguments: Collection[str]) -> None:
+        """Completes the field `cache` of a step with these arguments."""
         for name in self.ignored:
             if name not in arguments:
                 raise MesonError(
                     f"cannot ignore {name!r} in the cache key of {step}: it has no such argument; its arguments are: "
                     f"{', '.join(sorted(arguments)) or 'none'}"
                 )
-        entries = {f"(ignores {' '.join(self.ignored)})": ""} if self.ignored else {}
+        if self.ignored:
+            cache["ignored"] = list(self.ignored)
         if self.version is not None:
-            entries["(version)"] = hashlib.sha256(self.version.encode()).hexdigest()
-        return entries
+            cache["version"] = hashlib.sha256(self.version.encode()).hexdigest()
 
 
 def cache_key(*, version: str | int | None = None, ignore: str | Sequence[str] = ()) -> CacheKey:

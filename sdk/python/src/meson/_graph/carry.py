@@ -12,16 +12,16 @@ from functools import partial
 from types import FrameType
 from typing import TYPE_CHECKING
 
-from .. import MesonError, flow
-from ..flow import Call, Carried, ForEach, Repeat
-from ..placeholders import Placeholder, clock, placeholders_in, refusal, source_of
-from . import frames, source
+from .. import MesonError
+from . import flow, frames, source
 from .accesses import LOCAL, Accesses, Slot, slot_of
+from .flow import Call, Carried, ForEach, Repeat
 from .frames import MISSING
+from .placeholders import Placeholder, clock, placeholders_in, refusal, source_of
 from .state import Snapshot, differ, nested
 
 if TYPE_CHECKING:
-    from ..flow import Part
+    from .flow import Part
 
 _REMEDY = "write `state = loop.carry(first)` at the start of the block, and `loop.next(state, following)` at its end"
 

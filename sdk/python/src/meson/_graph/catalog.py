@@ -14,34 +14,30 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from .. import flow, pickles
 from .._runtime.functions import Function, unwrapped
 from .._runtime.warning import announced, warn_user
 from .._shipping import targets
+from .._shipping.bundle import Bundle
 from .._shipping.mentions import Mentions
 from .._shipping.project import UNCACHED
+from .._values import pickles
 from .._values.uploads import Uploads
-from ..bundle import Bundle
-from ..flow import Call, Recorded
-from ..options import IN_IMAGE, missing_defaults
-from ..placeholders import Placeholder
-from ..steps import Step
-from . import in_place, parameters
+from . import flow, in_place, parameters
 from .checks.shared_state import Sides
+from .flow import Call, Recorded
+from .options import missing_defaults
+from .placeholders import Placeholder
+from .steps import Step
 
 if TYPE_CHECKING:
-    from ..workflows import Workflow
+    from .._entry.workflows import Workflow
 
 # The name and the kind of the step with the function.
 FUNCTION, KIND = "workflow", "dynamic"
-# Its variables: the path of the catalog, and the time of the run.
-CATALOG, SCHEDULED_AT = "MESON_CATALOG", "MESON_SCHEDULED_AT"
-# Set if a graph reads its result.
-FOR_GRAPH = "MESON_FOR_GRAPH"
-PACKAGES = "python_environment"
 # The defaults of a workflow that its function needs too.
 _SHARED = ("requirements", "lock", "same_packages", "image", "env", "region", "pool", "where", "files")
-_PLACE = ("where", "regions", "pool")
+# The fields of a step that decide which packages are installed, and where.
+_INSTALLATION = ("packages", "where", "regions", "pool", "owner")
 
 
 def key_of(callee: Step[Any, Any] | Workflow) -> str:
@@ -67,13 +63,11 @@ def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads
     resources = own.get("resources", {})
     if isinstance(resources, dict) and "cpus" not in resources:
         step.fields["resources"] = {**step.fields["resources"], "cpus": 0}
-    variables = {"MESON_DYNAMIC_FUNCTION": "1", SCHEDULED_AT: "${{ run.scheduled_at }}"}
     is_in_graph = flow.is_open() and not flow.recording().is_dynamic
-    variables.update({FOR_GRAPH: "1"} if is_in_graph else {})
-    step.fields["env"] = {**step.fields.get("env", {}), **variables}
+    step.fields["dynamic"] = {"for_graph": True} if is_in_graph else {}
     with flow.Recording(workflow.__wrapped__, uploads) as root:
         call = Call(step, {it.name: Placeholder(it) for it, _ in declared}, {"dynamic": True})
-        call.run_locally = lambda values, _: {"result": workflow.call_locally(values, not is_in_graph)}
+        call.run_dynamic = lambda values, world: {"result": workflow.call_locally(values, not is_in_graph, world)}
         flow.add(call)
     return Recorded(workflow, declared, root, call)
 
@@ -115,19 +109,15 @@ def _complete(function: Call, steps: list[Call], files: set[str]) -> None:
         and any(Bundle(root).path_of(it) and os.path.exists(os.path.join(root, it)) for root in (folder, os.getcwd()))
     ]
     packages = {it.step.packages for it in steps if it.step.packages}
-    images = {it.fields["env"][IN_IMAGE] for it in steps if IN_IMAGE in it.fields.get("env", ())}
-    if function.step.packages is None and IN_IMAGE not in function.fields["env"]:
+    images = {it.fields["image"] for it in steps if "image" in it.fields}
+    if function.step.packages is None and "image" not in function.fields:
         if len(packages) == 1:
             function.step.packages = packages.pop()
         elif len(images) == 1 and "image" not in function.step._given:
-            function.fields["env"][IN_IMAGE] = images.pop()
+            function.fields["image"] = images.pop()
     lists = [it.fields.get("regions", ()) for it in steps]
     if regions := list(dict.fromkeys(region for it in lists if len(it) > 1 for region in it)):
         function.fields.setdefault("regions", regions)
-
-
-def packages_key(call: Call) -> str:
-    return json.dumps([call.step.packages, *map(call.fields.get, _PLACE)])
 
 
 def take_out(recorded: Recorded, definition: dict[str, Any], bundle: Bundle) -> None:
@@ -146,21 +136,19 @@ def take_out(recorded: Recorded, definition: dict[str, Any], bundle: Bundle) -> 
             "callees": {
                 key_of(call.workflow.workflow if call.workflow else call.step): steps[call] for call in calls[1:]
             },
-            "packages": {packages_key(it): steps[it]["inputs"][PACKAGES] for it in calls if it.step.packages},
+            "format": definition["format"],
             "folder": os.getcwd(),
-            "inherits": True,
             "place": in_place.folder_at(bundle.root),
-            "own_packages": function.get("inputs", {}).get(PACKAGES),
             "names": [name for name, position in numbers.items() if position <= number],
             "files": {path: bundle.digest(path) for path in sorted(bundle.files)},
             "defaults": pickles.to_text(pickle.dumps(recorded.workflow.defaults, 4)),
         }
     )
-    function["env"][CATALOG] = f".meson-calls/{hashlib.sha256(text.encode()).hexdigest()[:16]}.json"
-    bundle.put(function["env"][CATALOG], text.encode(), "the list of steps")
-    # Only the files that a definition names are uploaded and kept.
-    if digests := sorted(set(re.findall("sha256:[0-9a-f]{64}", text))):
-        function["env"]["MESON_CATALOG_FILES"] = " ".join(digests)
+    file = f".meson-calls/{hashlib.sha256(text.encode()).hexdigest()[:16]}.json"
+    bundle.put(file, text.encode(), "the list of steps")
+    needs = [{name: it[name] for name in _INSTALLATION if name in it} for it in steps.values() if "packages" in it]
+    function["dynamic"].update(catalog=file, files=sorted(set(re.findall("sha256:[0-9a-f]{64}", text))))
+    function["dynamic"]["installations"] = [it for at, it in enumerate(needs) if it not in needs[:at]]
     around = {"parent": nodes[number]["parent"], "kind": {"parallel": {"branches": [number + 1], "join": "all"}}}
     nodes[number:] = [around, {"parent": number, "kind": {"step": function}}]
     if number:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import json
 import os
 import sys
 from collections import Counter
@@ -11,36 +10,34 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from .. import MesonError, flow, lowering, packages
-from .._client import sending
-from .._client.shell import Shell
+from .. import MesonError
+from .._agent.call import module_name
 from .._runtime.functions import is_step, unwrapped
-from .._shipping import installed, left_behind, local_packages, missing, private, seeds, syntax, targets, worktree
+from .._shipping import installed, left_behind, local_packages, private, seeds, syntax, targets, worktree
+from .._shipping.bundle import SAME_PACKAGES, Bundle
+from .._shipping.cells import Cells
 from .._shipping.code import describe
 from .._shipping.modules import Module
-from .._shipping.project import Project, steps_of
+from .._shipping.project import Project, is_script, steps_of
 from .._shipping.reach import Reach
 from .._shipping.unsent import Unsent
 from .._values.long import depth, to_text
+from .._values.pickles import NOTEBOOK, main_name
 from .._values.uploads import Uploads
-from ..bundle import SAME_PACKAGES, Bundle
-from ..call import module_name
-from ..cells import Cells
-from ..client import Client
-from ..flow import Call, Recorded
-from ..options import IN_IMAGE, names_packages
-from ..pickles import NOTEBOOK, main_name
-from . import catalog, declarations, limits, parameters
+from . import catalog, flow, limits, lowering, packages, parameters
 from .checks.clocks import is_deploying
+from .flow import Call, Recorded
 from .in_place import folder_at
+from .options import names_packages
 from .recording import add_workflow, record
 from .templates import ProjectFile
 
 if TYPE_CHECKING:
-    from ..workflows import Workflow
+    from .._entry.workflows import Workflow
+    from .._schema import Cache, Function, PackageFormat, Packages
 
 # See `FORMAT` in crates/core/src/definition/mod.rs.
-_FORMAT = 1
+_FORMAT = 2
 # A longer item of a loop is a file.
 _MAX_ITEM_BYTES = 256 << 10
 
@@ -49,36 +46,14 @@ class Compiled(NamedTuple):
     definition: dict[str, Any]
     bundle: Bundle
     uploads: Uploads
-    # The given values of parameters, and None for those with this default.
+    # The given values of parameters.
     params: dict[str, Any]
-    nulls: dict[str, None]
     # The digests that a later run with `from_run` compares.
     code: dict[str, Any]
     # The steps that rely on the packages of the agents, with their code.
     bare: list[tuple[dict[str, Any], Reach]]
     # The paths that the copies of its scripts lack.
     unsent: list[str]
-
-    def upload(self, client: Client, request: dict[str, Any], deploys: bool = False) -> Shell:
-        """Uploads the files of a request, and adds its bundle."""
-        owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
-        place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
-        steps = list(steps_of(self.definition))
-        inner = [step["kind"]["workflow"]["definition"] for step in steps if "workflow" in step["kind"]]
-        place["step_owners"] = ",".join(sorted({it["owner"] for it in [*steps, *inner] if it.get("owner")}))
-        place["replication"] = "global" if self.definition.get("replication") == "global" else ""
-        place["workflow"] = self.definition["name"] if deploys else ""
-        place = {name: value for name, value in place.items() if value}
-        for file_digest, file in self.uploads.used_by(request).items():
-            client.put_file(file_digest, file, **place)
-        if self.bundle.files:
-            request["bundle"] = sending.upload(client, self.bundle, place)
-        shell = Shell(client.get("/v1/cluster"))
-        if not shell.is_shared:
-            missing.warn(self.bare)
-        for definition in [self.definition, *inner]:
-            shell.give_to_workflow(definition["name"])
-        return shell
 
 
 def compile(
@@ -94,14 +69,13 @@ def compile(
     uploads = Uploads()
     uploads.select = lambda folder, named: worktree.entries(targets.home_of(workflow.__wrapped__), folder, named)
     declared, values = parameters.of(workflow, given, uploads, defaults)
-    if is_deploying() and texts is None:
-        parameters.mark_optional(workflow, declared)
+    parameters.mark_optional(workflow, declared)
     if is_deploying() and not workflow.is_dynamic:
         parameters.expect(workflow, declared, texts)
     params = parameters.shortened(declared, values, uploads)
     recorded = record(workflow, declared, uploads)
-    strings = [name for name, it in {**values, **(texts or {})}.items() if isinstance(it, str)]
-    declarations.add(recorded, uploads, None if is_deploying() and texts is None else strings)
+    parameters.declare(workflow, recorded.parameters, uploads)
+    parameters.convert_defaults(recorded.parameters, defaults or {})
     catalog.add_callees(recorded, uploads, add_workflow)
     compiler = Compiler(recorded, uploads)
     definition = compiler.definition(recorded)
@@ -120,17 +94,7 @@ def compile(
         for path in Unsent(compiler.project.bundle, ()).likely_inputs():
             compiler.project.bundle.left_out.setdefault(path, private.IS_IGNORED)
     compiler.project.bundle.warn_about_left_out()
-    nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
-    return Compiled(definition, compiler.project.bundle, uploads, params, nulls, code, compiler.bare, lacking)
-
-
-def _residency(definition: dict[str, Any]) -> set[str]:
-    """Returns the regions that a workflow and its called workflows allow. Empty: all."""
-    regions = set(definition.get("residency", ()))
-    for step in steps_of(definition):
-        if "workflow" in step["kind"] and (called := _residency(step["kind"]["workflow"]["definition"])):
-            regions = regions & called or called
-    return regions
+    return Compiled(definition, compiler.project.bundle, uploads, params, code, compiler.bare, lacking)
 
 
 def _all_calls(recorded: Recorded) -> list[Call]:
@@ -185,8 +149,6 @@ class Compiler:
 
     def definition(self, recorded: Recorded) -> dict[str, Any]:
         workflow = recorded.workflow
-        with flow.Recording(workflow, self.uploads):
-            everything = packages.install(recorded.flow, self.project.bundle)
         doc = inspect.getdoc(workflow.__wrapped__)
         declared = [self.uploads.refer(fields) for _, fields in recorded.parameters]
         return {
@@ -195,7 +157,7 @@ class Compiler:
             **({"doc": doc} if doc else {}),
             **({"params": declared} if declared else {}),
             **workflow.fields(),
-            "nodes": lowering.nodes(everything, [parameter for parameter, _ in recorded.parameters], self),
+            "nodes": lowering.nodes(recorded.flow, [parameter for parameter, _ in recorded.parameters], self),
             "root": 0,
         }
 
@@ -237,17 +199,20 @@ class Compiler:
             self._named[file] = worktree.add_root(bundle, file) if is_root else bundle.add(file, what)
         return self._named[file]
 
-    def files(self, call: Call) -> dict[str, str]:
+    def cache(self, call: Call) -> Cache:
         """Adds the files that a step names. Returns their digests."""
         if not names_packages(call.step._given):
             self._bare_names.add(call.name)
         listed = [added for file in call.step.files for added in self._add(call, file)]
         self._listed.update(listed)
         named = [added for file in _named_files(call.fields) for added in self._add(call, file)]
-        return {added: self.project.bundle.digest(added) for added in [*listed, *named]}
+        return {"files": {added: self.project.bundle.digest(added) for added in [*listed, *named]}}
 
-    def argv(self, call: Call) -> list[str]:
-        """Adds the function of a step. Returns the command that calls it."""
+    def packages(self, call: Call, format: PackageFormat, file: str) -> Packages | None:
+        return packages.add(self.project.bundle, format, file, f"{call.step.name}{call.place}")
+
+    def function(self, call: Call) -> Function:
+        """Adds the function of a step. Returns its call."""
         step, options = call.step, dict(call.options)
         target = targets.locate(step)
         if target is None:
@@ -265,7 +230,7 @@ class Compiler:
         # The text of a notebook has no options of steps.
         if found is None or found.returns_value != step.returns_value or file == f"{NOTEBOOK}.py":
             options["value"] = step.returns_value
-        return ["python3", "-m", "meson.call", f"{file}:{target.name}", *([json.dumps(options)] if options else [])]
+        return lowering.function(f"{file}:{target.name}", options)
 
     def _add_module(self, module: Module, options: dict[str, Any]) -> str:
         """Returns the path of a module, or its name if agents have it installed."""
@@ -296,8 +261,8 @@ class Compiler:
         of_calls = [(it, call.name) for call in self._calls if not call.workflow for it in call.code]
         of_all = Counter(self.uploads.code) - Counter(it for it, _ in of_calls)
         for (module, name), receiver in sorted({*of_calls, *((it, "") for it in of_all)}):
-            is_script = module == main_name() != NOTEBOOK
-            found = finder.add(targets.module_of(main)) if is_script else finder.find(module)
+            is_main = module == main_name() != NOTEBOOK
+            found = finder.add(targets.module_of(main)) if is_main else finder.find(module)
             if found is not None:
                 project.add_passed(found, name, receiver)
         reaches = project.complete(definition, self._listed)
@@ -306,12 +271,11 @@ class Compiler:
         local_packages.add(definition, project.bundle)
         installed.add(definition, project, [module for module, _ in self.uploads.code])
         for step, reach in zip(steps_of(definition), reaches):
-            has_own = catalog.PACKAGES in step.get("inputs", ()) or IN_IMAGE in step.get("env", ())
+            has_own = "packages" in step or "image" in step
             if step["name"] in self._bare_names and "command" in step["kind"] and not has_own:
                 self.bare.append((step, reach))
         # A script behaves as in a shell, and keeps what it writes.
-        scripts = [step.get("flavour") == "script" for step in steps_of(definition)]
-        reaches = [Reach(finder) if skips else reach for skips, reach in zip(scripts, reaches)]
+        reaches = [Reach(finder) if is_script(step) else reach for step, reach in zip(steps_of(definition), reaches)]
         seeds.warn_about_seeds(definition, reaches)
         left_behind.warn_about_files(reaches, project.bundle)
         if self._cells:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from .. import flow
 from .._values.forms import OBJECT
-from ..placeholders import SCHEDULED, Computed, Placeholder, expression, source_of, user_line
-from . import evidence
+from . import evidence, flow
+from .placeholders import SCHEDULED, Computed, Placeholder, expression, source_of, user_line
 
 _LEFT, _RIGHT = (f'{{{number}}}["{OBJECT}"]' for number in (0, 1))
 _ARE_DATES = f'type({{0}}) == map && {_LEFT}.type == {_RIGHT}.type && {_LEFT}.type in ["date", "datetime"]'

@@ -1,4 +1,6 @@
-"""Finds the edges in a `with parallel():` block whose branches use each other, as crates/dsl/src/edges.rs does.
+"""Finds the edges in a `with parallel():` block whose branches use each other.
+
+`local()` and the files of scripts need them. On a cluster, crates/core/src/complete/edges.rs finds them.
 
 A step waits for the results that it uses, and for the earlier parts of a `with sequence():` around it. Loops,
 conditions and `parallel("any")` stay whole. A call can only use earlier calls, so there are no cycles.
@@ -8,11 +10,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from ..flow import Block, Parallel, calls, flat, is_cleanup, parts_in, uses
-from ..placeholders import Source, placeholders_in, source_of
+from .flow import Block, Parallel, calls, flat, is_cleanup, parts_in, uses
+from .placeholders import Source, placeholders_in, source_of
 
 if TYPE_CHECKING:
-    from ..flow import Part
+    from .flow import Part
 
 
 class Graph(NamedTuple):

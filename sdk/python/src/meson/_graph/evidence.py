@@ -8,11 +8,11 @@ from datetime import date
 from itertools import product
 from typing import Any
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._runtime.functions import unwrapped
-from ..flow import Call, Carried, LoopVariable, Parameter, Round
-from ..placeholders import Computed, Placeholder, Scheduled, Source, has_placeholder, source_of
-from . import returns
+from . import flow, returns
+from .flow import Call, Carried, LoopVariable, Parameter, Round
+from .placeholders import Computed, Placeholder, Scheduled, Source, has_placeholder, source_of
 from .state import nested
 
 _KINDS = {"string": str, "int": int, "float": float, "bool": bool, "list": list}

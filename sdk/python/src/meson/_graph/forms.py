@@ -1,6 +1,6 @@
 """The declared type of a parameter, as `Form` in crates/core/src/definition/param.rs.
 
-Coordinators convert strings to it. `read` does the same for `local()`; tests/rules/parameters.json checks both.
+Coordinators convert values to it. `read` and `fit` do the same for `local()`; tests/rules/parameters.json checks both.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import datetime
 import enum
 import json
 import math
+import os
 import pathlib
 import re
 import types
@@ -17,15 +18,23 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Literal, Union, get_args, get_origin
 
+from .._values import typed
 from .._values.forms import IS_PLACE, OBJECT
 
 Form = Any
 # No string can be converted to this type.
 OTHER: Form = {"one_of": []}
 _PLAIN: dict[object, Form] = {str: "string", int: "int", float: "float", bool: "bool", type(None): "null"}
-_OF_PYTHON = {datetime.date: "date", datetime.datetime: "datetime", pathlib.Path: "path"}
+_OF_PYTHON: dict[object, str] = {
+    datetime.date: "date",
+    datetime.datetime: "datetime",
+    pathlib.Path: "path",
+    pathlib.PurePath: "path",
+    os.PathLike: "path",
+}
 _LISTS = (list, collections.abc.Sequence, collections.abc.Iterable, collections.abc.Collection)
 _TRUTHS = {**dict.fromkeys(["true", "yes", "on", "1"], True), **dict.fromkeys(["false", "no", "off", "0"], False)}
+_WITH_TEXT = ("date", "datetime", "enum", "path", "tuple", "set", "frozenset")
 _DATE = r"\d{4}-\d\d-\d\d"
 
 
@@ -46,25 +55,16 @@ def name_of(hint: Any) -> str:
 
 def of(hint: Any, encode: Callable[[object], object], levels: int = 6) -> Form:
     forms = [_of_option(it, encode, levels - 1) for it in options_of(hint)] if levels else ["any"]
-    if "any" in forms or "string" in forms:
-        return "any" if forms[1:] else forms[0]
-    # `1` is a number rather than true.
-    return (
-        {"one_of": sorted(forms, key=lambda it: (it != "null", it != "int", it == "bool"))} if forms[1:] else forms[0]
-    )
+    if "any" in forms:
+        return "any"
+    # A string stays one, and `1` is a number rather than true.
+    forms.sort(key=lambda it: (it != "string", it != "null", it != "int", it == "bool"))
+    return {"one_of": forms} if forms[1:] else forms[0]
 
 
 def has_objects(form: Form) -> bool:
     """Returns whether a value of this form, or one of its items, can have a type that JSON lacks."""
     return any(it in json.dumps(form) for it in ('"python"', OBJECT))
-
-
-def has_date_or_enum(hint: Any, levels: int = 6) -> bool:
-    kinds = [it if isinstance(it, type) else type(it) for it in options_of(hint) if not get_args(it)]
-    inner = [it for option in options_of(hint) for it in get_args(option)] if levels else []
-    return any(issubclass(it, (datetime.date, enum.Enum)) for it in kinds) or any(
-        has_date_or_enum(it, levels - 1) for it in inner
-    )
 
 
 def _of_option(hint: Any, encode: Callable[[object], object], levels: int) -> Form:
@@ -77,18 +77,24 @@ def _of_option(hint: Any, encode: Callable[[object], object], levels: int) -> Fo
             for it in values
             if type(it) is not str
         ]
-        return {"choice": [[text, encode(it)] for text, it in choices]} if len(values) <= 200 else OTHER
+        return {"choice": [[text, encode(it)] for text, it in choices]}
     if kind is Any or not isinstance(kind, type):
         return "any"
     if kind in _PLAIN or kind in _OF_PYTHON:
         return _PLAIN.get(kind) or {"python": [_OF_PYTHON[kind]] * 2}
     inner = [of(it, encode, levels) for it in given if it is not ...] or ["any"]
-    if kind in (dict, collections.abc.Mapping):
+    # A `TypedDict` has `__total__`.
+    if kind in (dict, collections.abc.Mapping) or hasattr(kind, "__total__"):
         return {"dict": inner[-1]} if inner[0] in ("string", "any") else OTHER
     if kind in (tuple, set, frozenset):
         is_fixed = kind is tuple and given and given[-1] is not ...
         return {"python": [kind.__name__, {"items": inner} if is_fixed else {"list": inner[0]}]}
-    return {"list": inner[0]} if kind in _LISTS else "any" if kind is object else OTHER
+    if kind in _LISTS:
+        return {"list": inner[0]}
+    # Only some protocols can be checked.
+    with suppress(TypeError):
+        return "any" if issubclass(str, kind) or issubclass(kind, str) else OTHER
+    return "any"
 
 
 def read(form: Form, text: str) -> Any:
@@ -106,15 +112,65 @@ def read(form: Form, text: str) -> Any:
     if kind == "dict" and word.startswith("{") and _json(word) is not None:
         parts = _written(word[1:-1])
         return {_json(key): _read_item(inner, it) for key, it in zip(parts[::2], parts[1::2])}
-    if kind in ("list", "items"):
-        items = _items(word)
-        if kind == "list" or len(items) == len(inner):
-            return [*map(_read_item, [inner] * len(items) if kind == "list" else inner, items)]
+    for items in splits(text) if kind in ("list", "items") else ():
+        with suppress(ValueError):
+            return [*map(_read_item, _of_items(form, items), items)]
     for option in inner if kind in ("choice", "one_of") else ():
         with suppress(ValueError):
             if kind == "one_of" or option[0] == word:
                 return read(option, text) if kind == "one_of" else option[1]
     raise ValueError(text)
+
+
+def _of_items(form: Form, items: list[Any]) -> list[Form]:
+    forms: list[Form] = form["items"] if "items" in form else [form["list"]] * len(items)
+    if len(forms) != len(items):
+        raise ValueError(items)
+    return forms
+
+
+def fit(form: Form, value: Any) -> Any:
+    """Returns JSON with the types of its parts.
+
+    Raises:
+        ValueError: It does not fit.
+    """
+    if isinstance(value, str):
+        return value if _allows(form, value) else read(form, value)
+    if typed.is_typed(value):
+        fit(form, typed.plain(value))
+        return value
+    if form in ("any", OTHER) or (isinstance(value, dict) and any(key.startswith("$") for key in value)):
+        return value
+    if isinstance(form, str):
+        if _PLAIN.get(type(value)) == form or (form == "float" and type(value) is int):
+            return value
+        raise ValueError(value)
+    ((kind, inner),) = form.items()
+    if kind in ("list", "items") and isinstance(value, list):
+        return [*map(fit, _of_items(form, value), value)]
+    if kind == "dict" and isinstance(value, dict):
+        return {key: fit(inner, it) for key, it in value.items()}
+    if kind == "python" and isinstance(value, list):
+        return {OBJECT: {"type": inner[0], "value": fit(inner[1], value)}}
+    if kind == "choice":
+        return read(form, json.dumps(value))
+    for option in inner if kind == "one_of" else ():
+        with suppress(ValueError):
+            return fit(option, value)
+    raise ValueError(value)
+
+
+def with_text(value: Any) -> Any:
+    """Lets expressions see the text of a date or a path, the value of an enum, and the items of a tuple or set."""
+    if isinstance(value, list):
+        return [*map(with_text, value)]
+    if not isinstance(value, dict):
+        return value
+    if [*value] == [OBJECT] and value[OBJECT]["type"] in _WITH_TEXT:
+        tag = dict(value[OBJECT])
+        return typed.wrap(with_text(tag.pop("value")), {"": tag})
+    return value if any(key.startswith("$") for key in value) else {key: with_text(it) for key, it in value.items()}
 
 
 def _read_plain(form: str, text: str) -> Any:
@@ -128,7 +184,7 @@ def _read_plain(form: str, text: str) -> Any:
         return None
     if form == "bool" and word.lower() in _TRUTHS:
         return _TRUTHS[word.lower()]
-    if form == "int" and re.fullmatch("[-+]?[0-9]+", word) and -(1 << 63) <= int(word) < 1 << 63:
+    if form == "int" and re.fullmatch("[-+]?[0-9]+", word) and -(1 << 63) <= int(word) < 1 << 64:
         return int(word)
     if form == "float" and word.isascii() and "_" not in word and math.isfinite(float(word)):
         return float(word)
@@ -155,32 +211,38 @@ def _written(inside: str) -> list[str]:
     return parts
 
 
-def _items(text: str) -> list[str]:
-    if text[:1] + text[-1:] in ("[]", "()"):
-        _json(f"[{text[1:-1].rstrip(', ')}]")
-        return _written(text[1:-1])
-    if text.startswith(("[", "{")):
-        raise ValueError(text)
-    return [it.strip() for it in text.split(",") if it.strip()]
+def splits(text: str) -> list[list[str]]:
+    """Returns the ways to divide a text into items, the likeliest first."""
+    word = text.strip()
+    if word[:1] + word[-1:] in ("[]", "()"):
+        with suppress(ValueError):
+            _json(f"[{word[1:-1].rstrip().rstrip(',')}]")
+            return [_written(word[1:-1])]
+        return []
+    if word.startswith(("[", "{")) or (word.startswith(("#", "/")) and "\n[" in word and word.endswith("]")):
+        return []
+    lines, parts = ([it.strip() for it in re.split(separator, word) if it.strip()] for separator in ("[\r\n]", ","))
+    if lines[1:]:
+        return [lines]
+    with suppress(ValueError):
+        [*map(float, parts)]
+        return [parts]
+    return [lines, parts] if "\n" in text else [parts]
 
 
 def _read_item(form: Form, written: str) -> Any:
     if written.startswith('"'):
         with suppress(ValueError):
             written = _json(written)
-            if not has_stray_text(form, written):
+            if _allows(form, written):
                 return written
     return read(form, written)
 
 
-def has_stray_text(form: Form, value: object) -> bool:
-    """Returns whether a value or its items have a string in place of another type."""
-    ((kind, inner),) = {form: None}.items() if isinstance(form, str) else form.items()
-    parts: Any = inner
-    if isinstance(value, str):
-        if kind in ("choice", "one_of"):
-            return all(it[1] != value if kind == "choice" else has_stray_text(it, value) for it in parts)
-        return kind not in ("any", "string")
-    if isinstance(value, list) and kind == "one_of":
-        return parts[:-1] == ["null"] and has_stray_text(parts[1], value)
-    return isinstance(value, list) and kind == "list" and any(has_stray_text(parts, it) for it in value)
+def _allows(form: Form, text: str) -> bool:
+    """Returns whether a string is a value of this type as it is."""
+    if isinstance(form, str):
+        return form in ("any", "string")
+    return any(it[1] == text for it in form.get("choice", ())) or any(
+        _allows(it, text) for it in form.get("one_of", ())
+    )

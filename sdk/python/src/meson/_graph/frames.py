@@ -13,7 +13,7 @@ from types import FrameType, FunctionType, MethodType, ModuleType
 from typing import Any
 
 from .._runtime import PACKAGE
-from ..placeholders import Place, Placeholder
+from .placeholders import Place, Placeholder
 
 # A value that does not exist, or that only running code could tell.
 MISSING: Any = object()

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import ParamSpec
 
-    from ..steps import Step
+    from .steps import Step
 
     Arguments = ParamSpec("Arguments")
     Result = TypeVar("Result")

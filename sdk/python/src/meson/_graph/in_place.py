@@ -10,10 +10,12 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .. import MesonError, flow
+from .. import MesonError
+from .._runtime.context import CATALOG
+from .._shipping.environment import decode
 from .._shipping.targets import home_of
 from .._values import toml
-from ..environment import decode
+from . import flow
 
 
 class Folder(NamedTuple):
@@ -31,7 +33,7 @@ def folder_at(path: str) -> Folder:
 def current(file: str = "") -> Folder | None:
     """Returns the folder for a script of the recorded workflow. `None`: an earlier release has submitted it."""
     recording = flow.recording()
-    if recording.folder and "MESON_CATALOG" in os.environ:
+    if recording.folder and CATALOG in os.environ:
         return _of_catalog()
     home = recording.folder or home_of(recording.workflows[0])
     # As for a copy, the project around `src` is used if only it has the file.
@@ -42,9 +44,7 @@ def current(file: str = "") -> Folder | None:
 @cache
 def _of_catalog() -> Folder | None:
     """A dynamic function runs on an agent, so the machine of the user has looked."""
-    catalog: dict[str, Any] = json.loads(
-        Path(os.environ["MESON_SANDBOX"], "work", os.environ["MESON_CATALOG"]).read_bytes()
-    )
+    catalog: dict[str, Any] = json.loads(Path(os.environ["MESON_SANDBOX"], "work", os.environ[CATALOG]).read_bytes())
     return Folder(*catalog["place"]) if "place" in catalog else None
 
 

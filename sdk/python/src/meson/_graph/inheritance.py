@@ -8,10 +8,11 @@ from __future__ import annotations
 import json
 import math
 import warnings
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from .._shipping.project import is_script
 from .templates import _MAX_EXPRESSION, literal
 from .workdir import is_in_place
 
@@ -23,6 +24,8 @@ _MAX_ITERATIONS = 1_000
 REMEDY = "pass the files that it needs in `data`, and set inherit=False"
 OWN_FOLDERS = "give each trial its own folder with {trial}, pass `best.trial`, and set inherit=False"
 SAME_MODE = "run all in place or all in copies, or set inherit=False"
+# See `graph` in `lowering`.
+GraphOf = Callable[[int], list[tuple[int, list[int]]]]
 
 
 @dataclass(frozen=True)
@@ -51,13 +54,13 @@ def order(scripts: Sequence[Earlier], chosen: Sequence[str], around: Collection[
 
 
 def hands_on(step: dict[str, Any]) -> bool:
-    return step.get("flavour") == "script" and "files" in step.get("outputs", ())
+    return is_script(step) and "files" in step.get("outputs", ())
 
 
-def connect(nodes: list[dict[str, Any]]) -> None:
+def connect(nodes: list[dict[str, Any]], graph: GraphOf) -> None:
     """Adds the inputs to the nodes of a definition. Warns where a script does not get what it would in a shell."""
     if _has_scripts(nodes):
-        walk = _Walk(nodes)
+        walk = _Walk(nodes, graph)
         walk.visit(0, frozenset(), (), False)
         for lack, step in walk.lacks.items():
             warnings.warn(f"step {step} does not get the files of {lack}", stacklevel=1)
@@ -65,7 +68,7 @@ def connect(nodes: list[dict[str, Any]]) -> None:
 
 def _has_scripts(nodes: list[dict[str, Any]]) -> bool:
     steps = [it["kind"]["step"] for it in nodes if "step" in it["kind"]]
-    return any(it.get("flavour") == "script" or _calls_scripts(it) for it in steps)
+    return any(is_script(it) or _calls_scripts(it) for it in steps)
 
 
 def _calls_scripts(step: dict[str, Any]) -> bool:
@@ -74,8 +77,8 @@ def _calls_scripts(step: dict[str, Any]) -> bool:
 
 
 class _Walk:
-    def __init__(self, nodes: list[dict[str, Any]]) -> None:
-        self._nodes = nodes
+    def __init__(self, nodes: list[dict[str, Any]], graph: GraphOf) -> None:
+        self._nodes, self._graph = nodes, graph
         self._scripts: dict[int, Earlier] = {}
         # The steps whose files no script gets, with their descriptions.
         self._hidden: dict[int, str] = {}
@@ -95,9 +98,9 @@ class _Walk:
             for child in fields:
                 before = self.visit(child, before, loops, repeats)
             return before
-        if kind == "graph":
+        if graph := self._graph(number):
             ends: list[frozenset[int]] = []
-            for child, after in zip(fields["children"], fields["after"]):
+            for child, after in graph:
                 ends.append(self.visit(child, before.union(*(ends[it] for it in after)), loops, repeats))
             return before.union(*ends)
         if kind == "for_each":

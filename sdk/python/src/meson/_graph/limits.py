@@ -10,7 +10,6 @@ from .._values.long import to_text
 
 # See crates/core/src/validate/mod.rs.
 _MAX_NODES = 10_000
-_MAX_EDGES = 100_000
 # See `definition_bytes` in crates/engine/src/foundation/options.rs.
 _MAX_BYTES = 2 << 20
 # A call with short arguments has about 300 bytes.
@@ -24,14 +23,6 @@ def check_nodes(count: int) -> None:
         raise MesonError(
             f"cannot compile {count:,} steps and blocks: a workflow has at most {_MAX_NODES:,} steps and blocks; "
             f"{_FEWER_CALLS}"
-        )
-
-
-def check_edges(count: int) -> None:
-    if count > _MAX_EDGES:
-        raise MesonError(
-            f"cannot compile {count:,} edges between steps: a workflow has at most {_MAX_EDGES:,} in parallel(); use "
-            "map(), or end the `with parallel():` block before the steps that wait for many others"
         )
 
 

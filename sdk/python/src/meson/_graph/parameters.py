@@ -7,20 +7,22 @@ import enum
 import inspect
 import json
 import math
+from collections.abc import Collection
 from contextlib import suppress
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Union, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Any, Optional, Union, get_args, get_origin, get_type_hints
 
 from .. import MesonError
-from .._runtime.warning import warn_user
+from .._values import typed
+from .._values.forms import is_file
 from .._values.long import depth, to_text
 from .._values.uploads import Uploads
-from ..flow import Parameter
-from ..placeholders import Source, user_line
 from . import forms
+from .flow import Parameter
+from .placeholders import Source, user_line
 
 if TYPE_CHECKING:
-    from ..workflows import Workflow
+    from .._entry.workflows import Workflow
 
 Parameters = list[tuple[Parameter, dict[str, Any]]]
 
@@ -52,16 +54,21 @@ def of(
         fields: dict[str, Any] = {"name": name, "type": kind}
         # In a definition, null means that there is no default.
         if default is not parameter.empty and default is not None:
+            if name in (defaults or {}) and not (kind == "list" and get_args(hints.get(name))):
+                default = converted(kind, default)
             fields["default"] = _encode(name, kind, default, uploads, workflow.is_dynamic)
-            is_tuple = name not in hints and isinstance(fields["default"], list)
+            is_tuple = name not in hints and isinstance(typed.plain(fields["default"]), list)
             fields["type"] = kind = "list" if is_tuple else kind
+        if name in (defaults or {}):
+            fields["is_given"] = True
         if name in given:
             values[name] = _encode(name, kind, given[name], uploads, workflow.is_dynamic)
         # An annotation does not restrict values like NaN, paths and long lists, which JSON has as objects.
-        is_open = default is None or any(isinstance(it, dict) for it in (fields.get("default"), values.get(name)))
-        is_other = name in values and name not in hints and not isinstance(values[name], str)
-        if is_open or (is_other and not holds(kind, values[name])):
-            fields["type"] = kind if name in values and converted(kind, values[name]) is not values[name] else "any"
+        seen = typed.plain(values.get(name))
+        is_open = default is None or any(isinstance(it, dict) for it in (typed.plain(fields.get("default")), seen))
+        is_other = name in values and name not in hints and not isinstance(seen, str)
+        if is_open or (is_other and not holds(kind, seen)):
+            fields["type"] = kind if name in values and converted(kind, seen) is not seen else "any"
         parameters.append((Parameter(name, fields["type"], default is None), {**fields, "doc": doc} if doc else fields))
         parameters[-1][0].values = [it for it in [given.get(name, default)] if it is not parameter.empty]
         parameters[-1][0].is_given = name in given
@@ -83,15 +90,36 @@ def expect(workflow: Workflow, parameters: Parameters, texts: dict[str, str] | N
             value = converted(kind, text, fields.get("default"))
             parameter.values, parameter.is_given = [text], True
             if kind == "any" and forms.of(hints.get(parameter.name, Any), str) not in ("any", "string"):
-                # `declarations` decides later whether it is converted.
+                # Only the coordinator converts it.
                 parameter.values = []
             elif holds(kind, value):
                 parameter.values = [value]
                 parameter.kind = fields["type"] = kind
 
 
+def declare(workflow: Workflow, parameters: Parameters, uploads: Uploads) -> None:
+    """Adds each annotation that says more than the type of its parameter."""
+    hints = hints_of(workflow.__wrapped__)
+
+    def form_of(hint: Any) -> forms.Form:
+        return forms.of(hint, lambda it: uploads.encode("choice", it, "", exact=True))
+
+    for parameter, fields in parameters:
+        hint = hints.get(parameter.name, Any)
+        if form_of(hint) not in ("any", "string", fields["type"], {"list": "any"}):
+            form = form_of(Optional[hint] if parameter.is_null else hint)
+            fields["declared"] = {"name": forms.name_of(hint), "form": form}
+
+
+def convert_defaults(parameters: Parameters, names: Collection[str]) -> None:
+    """Converts or refuses the values of a deployment. In a signature, any default is allowed."""
+    for _, fields in parameters:
+        if fields["name"] in names and "declared" in fields and "default" in fields:
+            fields["default"] = _bound({key: it for key, it in fields.items() if key != "default"}, fields["default"])
+
+
 def mark_optional(workflow: Workflow, parameters: Parameters) -> None:
-    """Lets a coordinator supply the default None and convert texts, because a registered workflow has no client."""
+    """Lets a coordinator supply the default None and convert texts."""
     hints = hints_of(workflow.__wrapped__)
     for parameter, fields in parameters:
         if parameter.is_null:
@@ -138,10 +166,6 @@ def _type(hint: Any) -> tuple[str, str]:
     return _TYPES.get(get_origin(hint) or hint, "any"), (texts or [""])[0]
 
 
-def kind_of(hint: Any) -> str:
-    return _type(hint)[0]
-
-
 def classes_of(hint: Any) -> list[Any]:
     """Returns the classes that an annotation allows, without None."""
     kinds = [get_origin(it) or it for it in forms.options_of(hint) if it is not type(None)]
@@ -164,8 +188,11 @@ def converted(kind: str, value: Any, default: Any = None) -> Any:
         return value
     try:
         if kind == "list" and not value.lstrip().startswith(("[", "{")):
-            items = [item.strip() for item in value.split(",") if item.strip()]
+            if not (splits := forms.splits(value)):
+                return value
+            items = splits[0]
             numbers = [converted("number", item) for item in items]
+            default = typed.plain(default)
             has_texts = isinstance(default, list) and any(isinstance(it, str) for it in default[:1])
             are_numbers = all(type(it) in (int, float) and abs(it) < math.inf for it in numbers)
             return numbers if are_numbers and not has_texts else items
@@ -207,19 +234,37 @@ def bound(workflow: str, parameters: Parameters, given: dict[str, Any]) -> dict[
                 f"the parameter {name!r} of workflow {workflow} is missing; write {workflow}.local({name}=...)"
             )
         default = fields.get("default")
-        values[parameter] = _bound(parameter, fields, given[name]) if name in given else default
+        value = given.get(name, default)
+        if "declared" in fields:
+            values[parameter] = forms.with_text(_bound(fields, value))
+        else:
+            values[parameter] = _bound(fields, value) if name in given else value
     return values
 
 
-def _bound(parameter: Parameter, fields: dict[str, Any], given: Any) -> Any:
-    declared = fields.get("declared")
-    if declared and isinstance(given, str):
+def _bound(fields: dict[str, Any], given: Any) -> Any:
+    name, kind = fields["name"], fields["type"]
+    if declared := fields.get("declared"):
         with suppress(ValueError):
-            return forms.read(declared["form"], given)
-    value = converted(parameter.kind, given, fields.get("default"))
-    if declared and value != fields.get("default") and forms.has_stray_text(declared["form"], value):
-        warn_user(
-            f'the parameter "{parameter.name}" stays {to_text(value)[:60]}, and is not converted to '
-            f"{declared['name']}; correct the value or the annotation"
-        )
-    return value
+            return (forms.read if isinstance(given, str) else forms.fit)(declared["form"], given)
+        if "default" in fields and given == fields["default"]:
+            return given
+    elif _is_readable(kind, given, value := converted(kind, given, fields.get("default"))):
+        return value
+    raise MesonError(
+        f'cannot set the parameter "{name}" to {to_text(typed.plain(given))[:60]}: it must be of the type '
+        f"{declared['name'] if declared else kind}"
+    )
+
+
+def _is_readable(kind: str, given: object, value: Any) -> bool:
+    """Returns whether a coordinator accepts a value. Only Python converts texts like `nan` and `1_000`."""
+    seen = typed.opened(value)[0]
+    if not holds(kind, seen) or not isinstance(given, str):
+        return holds(kind, seen) or (kind == "list" and is_file(seen))
+    try:
+        json.dumps(value, allow_nan=False)
+        forms.read(kind if kind in ("int", "float") else "any", given)
+    except ValueError:
+        return False
+    return kind != "bool" or given == given.strip()

@@ -10,13 +10,13 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any, Union
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._runtime.context import adds_steps
-from ..options import word
-from ..placeholders import Placeholder, text, user_line
-from ..returned import NAME
-from ..steps import Step
-from . import workdir
+from .._shipping.returned import NAME
+from . import flow, workdir
+from .options import duration, word
+from .placeholders import Placeholder, Text, text, user_line
+from .steps import Step
 from .templates import ProjectFile
 
 Words = Sequence[object]
@@ -25,8 +25,6 @@ File = Union[str, "os.PathLike[str]"]
 
 # As `_CALL_R` in crates/dsl/src/prelude/steps.star.
 _CALL_R = 'source(file.path(Sys.getenv("MESON_LIB"), "meson.R")); meson_call(commandArgs(TRUE))'
-# As `_EXTERNAL` there.
-_EXTERNAL = """printf 'data={"$external":%s}\\n' "$(cat "$MESON_INPUT_URL")" >> "$MESON_OUTPUT\""""
 
 
 def program() -> None:
@@ -40,10 +38,10 @@ def add_step(function: str, kind: Any, options: dict[str, Any], name: str = "") 
     return call
 
 
-def passing_step(name: str, inputs: dict[str, object], function: str = "choice") -> flow.Call:
+def passing_step(name: str, inputs: dict[str, object], purpose: str = "choice") -> flow.Call:
     """Returns a step whose output is one of its inputs. It is not in the flow yet."""
-    kind = {"command": {"argv": ["python3", "-m", "meson.returned"]}}
-    call = _call("return" if name == NAME else function, kind, {"outputs": [NAME], "inputs": inputs}, name)
+    purpose = "return" if name == NAME else purpose
+    call = _call(purpose, {"command": {"passing": purpose}}, {"outputs": [NAME], "inputs": inputs}, name)
     call.is_passing = True
     return call
 
@@ -51,17 +49,17 @@ def passing_step(name: str, inputs: dict[str, object], function: str = "choice")
 def _call(function: str, kind: Any, options: dict[str, Any], name: str) -> flow.Call:
     if options.get("warm"):
         raise MesonError(f"this step{user_line()} cannot be warm: only a function with @step can; remove `warm`")
-    is_command = isinstance(kind, dict) and "argv" in kind.get("command", ()) and function != "external"
+    is_command = isinstance(kind, dict) and not {"argv", "script", "hive"}.isdisjoint(kind.get("command", ()))
     if options.get("image") is not None and not is_command:
         raise MesonError(
             f"this step{user_line()} cannot have an `image`: only functions, scripts and command(argv=[...]) can; "
             "remove it, or use docker()"
         )
-    options = workdir.lower(options)
+    options, folder = workdir.lower(options)
     inputs = options.pop("inputs", None) or {}
     step = Step(program, {**options, "name": options.get("name") or name or function}, {})
     step.__name__ = step.name
-    step.fields = {"flavour": function, **step.fields, "kind": kind}
+    step.fields = {"flavour": function, **step.fields, "kind": kind, **({} if folder is None else {"workdir": folder})}
     return flow.Call(step, dict(inputs))
 
 
@@ -128,20 +126,37 @@ def scala(script: File, args: Words = (), **options: Any) -> Any:
 
 
 @adds_steps
-def external(url: object, *, download: bool = True, **options: Any) -> Any:
+def external(
+    url: object, *, download: bool = True, wait: str | None = None, marker: str | None = None, **options: Any
+) -> Any:
     """Reads the version of data in a bucket or on shared storage. Steps that get the result get its path.
 
     With `download=False`, they get the URL of a bucket instead, and read it themselves.
+
+    Args:
+        url: It can have values of the run: `meson.text("/events/day=", meson.scheduled_at().date())`.
+        wait: How long to wait for data that is not there, like "6h".
+        marker: The data is complete when it has this file, like "_SUCCESS".
     """
     for name in options.keys() & {"cache", "inputs", "outputs", "produces"}:
         raise MesonError(f"external(){user_line()} reads the version in each run; remove `{name}`")
-    if isinstance(url, str) and "://" in url and not url.startswith(("s3://", "s3a://", "gs://", "az://")):
-        raise MesonError(f"external(){user_line()} cannot read {url}; use a path, or s3://, gs:// or az://")
-    if isinstance(url, os.PathLike) or (isinstance(url, str) and "://" not in url and not url.startswith("${{")):
-        url = os.path.abspath(os.path.join(flow.recording().folder, url))
-    options = {**options, "inputs": {"url": word("url", url)}, "outputs": ["data"]}
-    script = _EXTERNAL if download else _EXTERNAL.replace("%s}", '%s,"download":false}')
-    call = add_step("external", {"command": {"argv": ["sh", "-c", script]}}, options)
+    given = text(word("url", url)).parts
+    parts: list[object] = [it if isinstance(it, Placeholder) else str(it) for it in given]
+    if isinstance(start := parts[0] if parts else "", str):
+        if "://" in start and not start.startswith(("s3://", "s3a://", "gs://", "az://")):
+            raise MesonError(f"external(){user_line()} cannot read {start}; use a path, or s3://, gs:// or az://")
+        if "://" not in start and not start.startswith("${{"):
+            whole = os.path.join(flow.recording().folder, start)
+            parts[:1] = [os.path.abspath(whole) if len(parts) == 1 else whole]
+    settings = {"wait": None if wait is None else duration("wait", wait), "marker": marker}
+    kind = {"download": bool(download), **{name: it for name, it in settings.items() if it is not None}}
+    url = "".join(map(str, parts)) if all(isinstance(it, str) for it in parts) else Text(parts)
+    is_template = not flow.recording().is_dynamic and (isinstance(url, Text) or "${{" in str(url))
+    inputs = {} if is_template else {"url": parts[0] if len(parts) == 1 else url}
+    call = _call("external", {"command": {"external": kind}}, {**options, "inputs": inputs, "outputs": ["data"]}, "")
+    if is_template:
+        call.fields["inputs"] = {"url": url}
+    flow.add(call)
     call.is_external = True
     return Placeholder(call)["data"]
 
@@ -164,7 +179,8 @@ def hive(
     argv = ["sh", "-c", _program("hive"), "hive", outputs[0], *(["-f", ProjectFile(file)] if file else ["-e", query])]
     for option, values in [("--hivevar", _settings("vars", vars)), ("--conf", _settings("conf", conf))]:
         argv += [part for name, value in values.items() for part in (option, text(f"{name}=", value))]
-    return _run("hive", argv + (["--database", database] if database else []), options, file)
+    argv += ["--database", database] if database else []
+    return Placeholder(add_step("hive", {"command": {"hive": argv}}, options, name_of(file)))
 
 
 @adds_steps

@@ -6,26 +6,26 @@ import re
 import warnings
 from typing import TYPE_CHECKING, Any
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._runtime import PACKAGE
 from .._runtime.functions import unwrapped
 from .._runtime.warning import warn_user
+from .._shipping.returned import NAME
 from .._shipping.targets import decorators_above
 from .._values.uploads import Uploads
-from ..flow import Recorded
-from ..placeholders import DYNAMIC, Placeholder, at_line, refusal, user_line
-from ..returned import NAME
-from . import catalog, dates, evidence, parameters, returns
+from . import catalog, dates, evidence, flow, parameters, returns
 from .branches import Branches, add_choices
 from .carry import Variables
 from .checks import arguments, clocks, used_again
 from .checks.watch import Watch
+from .flow import Recorded
+from .placeholders import DYNAMIC, Placeholder, at_line, refusal, user_line
 from .programs import add_step, passing_step
 from .rounds import add_round_steps
 from .search import add_search
 
 if TYPE_CHECKING:
-    from ..workflows import Workflow
+    from .._entry.workflows import Workflow
 
 
 class Recorder(flow.Recording):

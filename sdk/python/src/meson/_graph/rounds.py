@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from .. import flow
-from ..flow import Block, Repeat
-from ..placeholders import placeholders_in, source_of
-from ..returned import NAME
+from .._shipping.returned import NAME
+from . import flow
+from .flow import Block, Repeat
+from .placeholders import placeholders_in, source_of
 from .programs import passing_step
 
 

@@ -8,15 +8,15 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._runtime.context import caller
 from .._runtime.warning import warn_user
 from .._shipping.worktree import Worktree
-from ..options import missing_defaults
-from ..placeholders import Placeholder, user_line
-from ..steps import Step
-from . import in_place, inheritance, words, workdir
+from . import flow, in_place, inheritance, words, workdir
+from .options import missing_defaults
+from .placeholders import Placeholder, user_line
 from .programs import File, add_step, name_of
+from .steps import Step
 from .templates import ProjectFile
 
 # The arguments of `search`, with their defaults.
@@ -93,16 +93,15 @@ class Script:
                     "skip work; use --in-place, or add its targets to .gitignore"
                 )
         if self._has_placeholders:
-            argv, variables = words.placed(given, flags)
+            script = words.placed(given, flags)
         else:
-            argv, variables = words.appended(given, flags, self._format), {}
-        if options.pop("resume", False):
-            variables["MESON_RESUMES"] = "1"
-        if variables:
-            options["env"] = {**(options.get("env") or {}), **variables}
+            script = {"argv": words.appended(given, flags, self._format)}
+        resumes = options.pop("resume", False)
         inherits = options.pop("inherit", True)
         options = {name: it for name, it in options.items() if name not in ("in_place", "keep_code")}
-        call = add_step("script", {"command": {"argv": argv}}, options, self.__name__)
+        call = add_step("script", {"command": {"script": script}}, options, self.__name__)
+        if resumes:
+            call.fields["options"] = {**call.fields.get("options", {}), "resumes": True}
         if inherits:
             call.fields[inheritance.CHOSEN] = workdir.chosen(options)
         return Placeholder(call)

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._runtime.warning import warn_user
-from ..placeholders import Placeholder, source_of, user_line
+from . import flow
+from .placeholders import Placeholder, source_of, user_line
 from .programs import add_step
 from .sampling import SAMPLERS, Range, choice, sample
 
 if TYPE_CHECKING:
-    from ..steps import Step
+    from .steps import Step
 
 # See `MAX_TRIALS` in crates/core/src/search.rs.
 _MAX_TRIALS = 2_000

@@ -11,9 +11,9 @@ from types import CodeType, FrameType, FunctionType, MemberDescriptorType, Metho
 from typing import Any, NamedTuple
 
 from .._values.forms import is_a
-from ..placeholders import Placeholder
 from . import source
 from .frames import MISSING, is_of_meson, is_of_user
+from .placeholders import Placeholder
 
 # Each block compares all objects, so large data counts only with its length.
 _MAX_ITEMS = 10_000

@@ -6,9 +6,10 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from .. import MesonError
+from .._values import typed
 from .._values.long import depth
 from .._values.uploads import Uploads
-from ..placeholders import Placeholder, Scheduled, Text, expression, has_placeholder, source_of
+from .placeholders import Placeholder, Scheduled, Text, expression, has_placeholder, source_of
 
 # See `SOURCE_BYTES` and `DEPTH` in crates/core/src/expression/limits.rs.
 _MAX_EXPRESSION = 4 << 10
@@ -49,6 +50,9 @@ def fitting_expression(name: str, value: object, uploads: Uploads, place: str) -
 
 
 def _stored(name: str, value: Any, uploads: Uploads) -> Any:
+    if typed.is_typed(value):
+        types = typed.shortened(value[typed.TYPES], uploads.new_path, 0)
+        return typed.wrap(_stored(name, value[typed.VALUE], uploads), types)
     if has_placeholder(value):
         if isinstance(value, dict):
             return {key: _stored(name, item, uploads) for key, item in value.items()}

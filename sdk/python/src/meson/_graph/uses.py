@@ -7,12 +7,11 @@ from collections.abc import Iterator
 from dataclasses import is_dataclass
 from types import FrameType
 
-from .. import flow
 from .._runtime.functions import unwrapped
-from ..steps import Step
-from . import source
+from . import flow, source
 from .frames import MISSING, Scope
 from .state import Change, Snapshot, nested
+from .steps import Step
 
 _PASSING = (ast.keyword, ast.List, ast.Tuple, ast.Dict)
 _CALCULATING = (ast.BinOp, ast.FormattedValue, ast.JoinedStr)

@@ -1,7 +1,4 @@
-"""Builds the command line of a script: appends its flags, or puts them in place of `{lr}` and `{--augment}`.
-
-crates/core/src/definition/script.rs has the other side.
-"""
+"""Builds the command line of a script: appends its flags, or puts them in place of `{lr}` and `{--augment}`."""
 
 from __future__ import annotations
 
@@ -10,14 +7,13 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._runtime.warning import warn_user
-from ..options import word
-from ..placeholders import Computed, Placeholder, Text, source_of, text, user_line
+from . import flow
+from .options import word
+from .placeholders import Computed, Placeholder, Text, source_of, text, user_line
 from .templates import ProjectFile, literal
 
-_SHELL_WORDS = "MESON_SHELL_WORDS"
-_OPTIONAL_WORDS = "MESON_OPTIONAL_WORDS"
 _SHELLS = ("sh", "bash", "dash", "ash", "ksh", "zsh")
 _NAME = r"-{0,2}[A-Za-z_][\w.-]*"
 # `${HOME}` belongs to the shell, and `{{lr}}` stands for the text `{lr}`.
@@ -45,10 +41,10 @@ def has_placeholder(words: Sequence[object], name: str) -> bool:
     return any(f"{{{name}}}" in _PLACEHOLDER.findall(it) for it in words if isinstance(it, str))
 
 
-def placed(words: Sequence[object], flags: Mapping[str, object]) -> tuple[list[object], dict[str, str]]:
-    """Returns the command, and the variables that tell the coordinator how to fill it."""
+def placed(words: Sequence[object], flags: Mapping[str, object]) -> dict[str, object]:
+    """Returns the fields of a `Script` in a definition: the command, and how the coordinator fills it."""
     argv: list[object] = []
-    positions: dict[str, list[int]] = {_SHELL_WORDS: [], _OPTIONAL_WORDS: []}
+    positions: dict[str, list[int]] = {"shell_words": [], "optional_words": []}
     shell, unused = _shell_text(words), dict(flags)
     for number, given in enumerate(words):
         if not isinstance(given, str):
@@ -68,13 +64,13 @@ def placed(words: Sequence[object], flags: Mapping[str, object]) -> tuple[list[o
             else:
                 parts += [*(_as_value(it) if is_shell else it for it in _parts(name, flags[name])), rest]
         if pieces[1:] and is_shell:
-            positions[_SHELL_WORDS].append(len(argv))
+            positions["shell_words"].append(len(argv))
         elif given.startswith("{-") and pieces[::2] == ["", ""]:
-            positions[_OPTIONAL_WORDS].append(len(argv))
+            positions["optional_words"].append(len(argv))
         argv.append(_joined(parts))
     for name in unused:
         raise MesonError(f"the command{user_line()} has no place for `{name}`; write {{{name}}} where it belongs")
-    return argv, {name: " ".join(map(str, found)) for name, found in positions.items() if found}
+    return {"argv": argv, **{name: found for name, found in positions.items() if found}}
 
 
 def _shell_text(words: Sequence[object]) -> int:

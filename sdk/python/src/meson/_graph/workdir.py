@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from .. import MesonError, flow
+from .. import MesonError
 from .._shipping.targets import home_of
-from ..placeholders import Placeholder, user_line
-from .templates import literal
+from . import flow
+from .placeholders import Placeholder, user_line
 
-_VARIABLE, _OUTPUT = "MESON_WORKDIR", "files"
+if TYPE_CHECKING:
+    from .._schema import Workdir
+
+_OUTPUT = "files"
 # Options that Meson sets: the folder of a script in place, whether its result can be reused, and `--promote`.
 IN_PLACE, IS_REUSABLE, NEEDS_FILES = "(in place)", "(is reusable)", "(needs files)"
 
@@ -48,15 +50,15 @@ def chosen(options: Mapping[str, Any]) -> list[str]:
 
 def is_in_place(step: Mapping[str, Any]) -> bool:
     """Takes the fields of a step."""
-    return '"in_place": {' in str(step.get("env", {}).get(_VARIABLE))
+    return "in_place" in step.get("workdir", ())
 
 
-def lower(options: dict[str, Any]) -> dict[str, Any]:
-    """Replaces the three arguments by a variable, inputs and an output."""
+def lower(options: dict[str, Any]) -> tuple[dict[str, Any], Workdir | None]:
+    """Replaces the three arguments by inputs and an output. Also returns the field `workdir`."""
     links, options = linked(options), dict(options)
     has_keep = "keep" in options
     keep, data = _paths("keep", options.pop("keep", None)), options.pop("data", None) or ()
-    settings: dict[str, object] = {"needs_files": True} if options.pop(NEEDS_FILES, False) else {}
+    settings: Workdir = {"needs_files": True} if options.pop(NEEDS_FILES, False) else {}
     if folder := options.pop(IN_PLACE, None):
         settings["in_place"] = folder
     if options.pop("checkpoint", None):
@@ -74,9 +76,7 @@ def lower(options: dict[str, Any]) -> dict[str, Any]:
         values = data.values() if isinstance(data, Mapping) else map(_in_project, links)
         settings["data"] = dict(zip(links, names))
         options["inputs"] = {**(options.get("inputs") or {}), **dict(zip(names, values))}
-    if settings or has_keep:
-        options["env"] = {**(options.get("env") or {}), _VARIABLE: literal(json.dumps(settings))}
-    return options
+    return options, settings if settings or has_keep else None
 
 
 def _paths(name: str, given: Any) -> list[str]:

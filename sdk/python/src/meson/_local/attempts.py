@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from .._agent.call import NOT_RETRIED, is_final
 from .._client.curves import continued
+from .._graph.flow import Call
 from .._runtime import training
 from .._runtime.functions import unwrapped
-from ..call import NOT_RETRIED, is_final
-from ..flow import Call
 
 # See `from_exit` in crates/executor/src/failure.rs.
 _FINAL_CODES = (NOT_RETRIED, 126, 127)

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from .._graph.parameters import holds
+from .._graph.flow import Call, Parallel, calls, parts_in
 from .._runtime.functions import unwrapped
 from .._runtime.warning import warn_user
-from ..bundle import SAME_PACKAGES
-from ..flow import Call, Parallel, Parameter, calls, parts_in
-from ..options import IN_IMAGE
-from .cel_functions import is_float
+from .._shipping.bundle import SAME_PACKAGES
 
 if TYPE_CHECKING:
-    from ..flow import Part
+    from .._graph.flow import Part
 
 _OF_AGENTS = re.compile(r"MESON_(ITERATION|TASK|SANDBOX|PORTS|CHECKPOINT|(PARAM|ITEM|INPUT|ARTIFACT)_\w+)")
 
@@ -61,30 +57,9 @@ def _of_step(call: Call) -> Iterator[str]:
         yield f"cannot read a secret for {{step}}; set the variable {variable} yourself"
     if call.step.packages and (file := call.step.packages[1]) != SAME_PACKAGES:
         yield f"does not install {file} for {{step}}; install its packages yourself, or use submit()"
-    if IN_IMAGE in fields.get("env", ()):
+    if "image" in fields:
         yield "runs {step} with your Python, and not in its image; use submit() to test the image"
     code = getattr(unwrapped(call.step)[-1], "__code__", None)
     for name in code.co_consts if code else ():
         if isinstance(name, str) and _OF_AGENTS.fullmatch(name) and name not in os.environ:
             yield f"does not set {name} for {{step}}; pass the value as an argument, or use submit()"
-
-
-def check_parameter(parameter: Parameter, given: Any, converted: Any) -> None:
-    """Warns about a value that a coordinator refuses."""
-    kind = parameter.kind
-    if not holds(kind, converted) or (isinstance(given, str) and not _is_readable(kind, given, converted)):
-        warn_user(
-            f"local() accepts {given!r:.80} for {parameter.description}, but submit() refuses it; "
-            f"pass a value of the type {kind}, or change the annotation"
-        )
-
-
-def _is_readable(kind: str, text: str, converted: Any) -> bool:
-    """Returns False for the texts that only Python converts, like `nan` and `1_000`."""
-    try:
-        json.dumps(converted, allow_nan=False)
-    except ValueError:
-        return False
-    if kind == "int":
-        return bool(-(1 << 63) <= converted < 1 << 64)
-    return is_float(text.strip()) if kind == "float" else kind != "bool" or text == text.strip()

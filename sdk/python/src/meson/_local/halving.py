@@ -9,6 +9,7 @@ from typing import Any
 from .. import MesonError
 from .._runtime.training import Attempt
 from .._values.forms import FLOAT
+from .._values.typed import plain
 from .attempts import Attempts, copy_folder
 
 
@@ -98,8 +99,8 @@ class Search:
             yield trial
 
     def finish(self, trial: Trial, outputs: dict[str, Any]) -> None:
-        result = outputs.get("result")
-        returned = outputs.get(self.metric, result.get(self.metric) if isinstance(result, dict) else None)
+        result = plain(outputs.get("result"))
+        returned = plain(outputs.get(self.metric, result.get(self.metric) if isinstance(result, dict) else None))
         if trial.logged:
             trial.score = trial.logged[-1][1]
         if isinstance(returned, dict) and FLOAT in returned:

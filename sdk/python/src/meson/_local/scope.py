@@ -6,11 +6,23 @@ from functools import partial
 from typing import Any
 
 from .. import MesonError
+from .._graph.flow import Call, Carried, LoopVariable, Parameter
+from .._graph.placeholders import (
+    DAY,
+    RUN_ID,
+    SCHEDULED,
+    Computed,
+    Placeholder,
+    Scheduled,
+    Source,
+    Text,
+    keys_of,
+    source_of,
+)
 from .._runtime.warning import warn_user
+from .._values import typed
 from .._values.forms import ARRAY, FILE, OBJECT, PART, TABLE, is_file
 from .._values.long import files_in
-from ..flow import Call, Carried, LoopVariable, Parameter
-from ..placeholders import RUN_ID, SCHEDULED, Computed, Placeholder, Source, Text, keys_of, source_of
 from . import cel
 from .cel_functions import Failed
 from .cel_syntax import Unsupported, split
@@ -41,8 +53,13 @@ def resolve(value: object, known: Known) -> Any:
 
 
 def part_of(value: Any, key: Any) -> Any:
+    if typed.is_typed(value):
+        value, types = typed.opened(value)
+        # The keys of such a dict can be numbers.
+        is_dict = isinstance(value, dict) and str(key) in value
+        return typed.part(part_of(value, str(key) if is_dict else key), types, key)
     if is_file(value) and value[FILE].endswith((ARRAY, TABLE)):
-        pointer = str(key).replace("~", "~0").replace("/", "~1")
+        pointer = typed.escaped(key)
         return {FILE: value[FILE], PART: f"{value.get(PART, '')}/{pointer}"}
     if not isinstance(value, dict if isinstance(key, str) else list) or is_file(value):
         raise MesonError(f"cannot take [{key!r}] of {str(value)[:80]}; take the part in a step")
@@ -74,7 +91,7 @@ def _condition(condition: Computed, known: Known) -> Any:
 
 def _operand(value: object, known: Known) -> Any:
     try:
-        return resolve(value, known)
+        return typed.plain(resolve(value, known))
     except (MesonError, LookupError) as error:
         raise Failed(f"{value!r} does not exist") from error
 
@@ -93,8 +110,8 @@ def text(value: object, call: Call, known: Known) -> str:
     if isinstance(value, Text):
         return "".join(text(part, call, known) for part in value.parts)
     if isinstance(value, Placeholder):
-        found = resolve(value, known)
-        return cel.printed(found[OBJECT]["value"] if source_of(value) is SCHEDULED else found)
+        found = typed.plain(resolve(value, known))
+        return cel.printed(found[OBJECT]["value"] if isinstance(source_of(value), Scheduled) else found)
     try:
         return "".join(_expression(it, call, known) if is_source else it for it, is_source in split(str(value)))
     except Unsupported as error:
@@ -103,7 +120,7 @@ def text(value: object, call: Call, known: Known) -> str:
 
 def _expression(source: str, call: Call, known: Known) -> str:
     try:
-        return cel.printed(cel.evaluate(source, _variables(known)))
+        return cel.printed(cel.evaluate(source, variables_of(known)))
     except Unsupported as error:
         return _unchanged("${{" + source + "}}", call, error)
     except Failed as error:
@@ -120,14 +137,16 @@ def _unchanged(template: str, call: Call, error: Unsupported) -> str:
     return template
 
 
-def _variables(known: Known) -> cel.Variables:
+def variables_of(known: Known) -> cel.Variables:
     def named(*kinds: type) -> dict[str, Any]:
         # Of two loop variables with one name, the outer one keeps it in a definition.
-        return {source.name: value for source, value in reversed(known.items()) if isinstance(source, kinds)}
+        return {
+            source.name: typed.plain(value) for source, value in reversed(known.items()) if isinstance(source, kinds)
+        }
 
     def run() -> dict[str, Any]:
-        scheduled = known[SCHEDULED][OBJECT]["value"]
-        return {"id": known[RUN_ID], "workflow": known.get(WORKFLOW), "scheduled_at": scheduled}
+        scheduled, day = (known[it][OBJECT]["value"] for it in (SCHEDULED, DAY))
+        return {"id": known[RUN_ID], "workflow": known.get(WORKFLOW), "scheduled_at": scheduled, "day": day}
 
     steps, params = named(Call), dict(sorted(named(Parameter).items()))
     number = {"round": known[ROUND]} if known.get(ROUND) else {}

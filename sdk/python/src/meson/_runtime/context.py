@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
     Function = TypeVar("Function", bound=Callable[..., Any])
 
+# The variable of a dynamic function with the path of its catalog. See crates/executor/src/environment.rs.
+CATALOG = "MESON_RUNTIME_CATALOG"
 # What `training` keeps for each call of a step outside of workflows, the outermost first.
 plain_calls: list[dict[str, Any]] = []
 # The dynamic workflows whose own code is running, by thread. `None`: the thread runs a step of `local()`.
@@ -25,7 +27,7 @@ in_local_step = ContextVar("in_local_step", default=False)
 
 def open_flow() -> Any:
     """Returns the module `flow` if calls are being recorded."""
-    flow = sys.modules.get("meson.flow")
+    flow = sys.modules.get("meson._graph.flow")
     return flow if flow and flow.is_open() else None
 
 

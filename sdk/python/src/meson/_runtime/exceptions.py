@@ -10,7 +10,7 @@ from contextlib import suppress
 from types import MemberDescriptorType
 from typing import Any, AnyStr, NoReturn
 
-from .. import pickles
+from .._values import pickles
 from .._values.forms import is_a
 
 # All lines together must fit into `EXCEPTION_BYTES` in crates/core/src/run/limits.rs.

@@ -20,8 +20,8 @@ _TAKES_MORE, _TAKES_KEYWORDS = 0x04, 0x08
 _ASYNC = 0x80 | 0x200
 # The result of a function that has called `sys.exit(0)`.
 _EXITED = object()
-# The variable with the arguments that the workflow uses after the step. See crates/core/src/definition/mod.rs.
-USED_AGAIN = "MESON_USED_AGAIN"
+# The variable with the arguments that the workflow uses after the step.
+USED_AGAIN = "MESON_RUNTIME_USED_AGAIN"
 
 
 def unwrapped(function: Any) -> list[Any]:
@@ -45,23 +45,11 @@ def defer_annotations(function: Any) -> None:
 
 
 def is_step(value: object) -> bool:
-    return isinstance(value, getattr(sys.modules.get("meson.steps"), "Step", ()))
+    return isinstance(value, getattr(sys.modules.get("meson._graph.steps"), "Step", ()))
 
 
 class Function:
-    """A function of the user. A workflow in Python passes these options:
-
-    value:      whether the result is the only output, even if it is None or a dict
-    packed:     the values for `*args` and `**kwargs` are two inputs
-    outer:      the arguments are those of the decorator, not of the function in it
-    positional: the number of arguments that a decorator gets by position
-    parts:      the number of variables to which the workflow assigns the result
-    joined:     `concat` joins the result with others. Workflow files pass this too
-    exact:      tuples, keys and subclasses in the result keep their types
-    raises:     a dynamic workflow gets the exception of the function
-    inner:      that workflow has run the decorators above `@step`
-    dynamic:    the function is such a workflow
-    """
+    """A function of the user. `CallOption` in crates/core/src/definition/command.rs describes the options."""
 
     def __init__(self, name: str, found: Any, options: dict[str, Any]) -> None:
         defer_annotations(found)

@@ -475,5 +475,5 @@ class _Open(_Probe):
 
 
 observer = Observer()
-if __name__ == "_meson_observer" and "MESON_UNOBSERVED" not in os.environ:
+if __name__ == "_meson_observer" and "MESON_RUNTIME_UNOBSERVED" not in os.environ:
     observer.install()

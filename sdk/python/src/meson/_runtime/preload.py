@@ -18,9 +18,8 @@ from contextlib import suppress
 from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec, resolve_name
 
-from .._values.encoding import content
-from .._values.forms import ARRAY, FILE, TABLE, is_file
-from ..call import module_name
+from .._agent.call import module_name
+from .._values.forms import ARRAY, FILE, TABLE, content, is_file
 from .channel import is_installed, is_standard
 
 TYPE_CHECKING = False

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from ..bundle import Bundle
+from .bundle import Bundle
 
 _CHUNK_BYTES = 1 << 20
 _PART_BYTES = 512 << 10

@@ -12,7 +12,7 @@ import re
 from typing import Any
 
 from .keys import variables_digests
-from .project import Definition, Project, argv_of, with_workflows
+from .project import Definition, Project, texts_of, with_workflows
 
 Step = dict[str, Any]
 
@@ -70,10 +70,9 @@ def _named_in_scripts(project: Project) -> set[str]:
 
 def _name(project: Project, workflow: Definition, step: Step) -> str:
     """Returns an empty name if a step needs no entry."""
-    installs_packages = argv_of(step)[1:3] == ["-I", "-c"]
-    if installs_packages or not {"command", "docker", "spark"}.intersection(step["kind"]):
+    if not {"command", "docker", "spark"}.intersection(step["kind"]):
         return ""
-    return argv_of(step)[3] if project.call_of(step) else f"{workflow['name']}/{step['name']}"
+    return ":".join(project.call_of(step) or ()) or f"{workflow['name']}/{step['name']}"
 
 
 def _joined(steps: list[Step]) -> Step:
@@ -83,7 +82,7 @@ def _joined(steps: list[Step]) -> Step:
         common = set.intersection(*(set(it.get(part, ())) for it in steps))
         joined[part] = dict.fromkeys(sorted(common), "")
     # Their texts can name code and files.
-    joined["inputs"][""] = [[it.get("inputs"), it.get("env")] for it in steps]
+    joined["inputs"][""] = [texts_of(it) for it in steps]
     return joined
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from .._values.uploads import Uploads
-    from ..bundle import Bundle
+    from .bundle import Bundle
 
 # Other files of a project are more likely its code or its settings.
 _DATA = (".arrow", ".csv", ".db", ".feather", ".gz", ".h5", ".jsonl", ".npy", ".npz", ".parquet", ".sqlite", ".tsv")

@@ -11,16 +11,16 @@ import sys
 from collections.abc import Iterable
 from typing import Any
 
-from ..bundle import SAME_PACKAGES, Bundle
 from . import distributions
-from .project import Project, argv_of, steps_of
+from .bundle import SAME_PACKAGES, Bundle
+from .project import Project, steps_of
 
 _FOLDER = SAME_PACKAGES.rpartition("/")[0]
 _WHAT = "the versions of the installed packages"
 
 
 def reserve(bundle: Bundle) -> None:
-    """Adds an empty file. The imports are known only after the steps that install them."""
+    """Adds an empty file. The imports are known only after all steps."""
     bundle.put(SAME_PACKAGES, b"", _WHAT)
 
 
@@ -50,5 +50,5 @@ def add(definition: dict[str, Any], project: Project, of_values: Iterable[str]) 
         project.bundle.put(path, text.encode(), _WHAT)
     digest = hashlib.sha256("".join(files.values()).encode()).hexdigest()[:16]
     for step in steps_of(definition):
-        if argv_of(step)[4:] == ["requirements", SAME_PACKAGES]:
-            step["produces"][0]["id"] += f"-{digest}"
+        if step.get("packages", {}).get("file") == SAME_PACKAGES:
+            step["packages"]["digest"] = digest

@@ -11,8 +11,8 @@ import re
 import warnings
 from collections.abc import Iterable, Iterator
 
-from ..bundle import Bundle
 from . import syntax
+from .bundle import Bundle
 from .reach import Reach
 
 # Functions whose arguments are paths, those that write files, and those that change the state of a library.

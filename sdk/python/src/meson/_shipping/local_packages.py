@@ -1,4 +1,4 @@
-"""Completes the steps that install packages, for workflows in Python and in the language.
+"""Completes the `packages` of steps, for workflows in Python and in the language.
 
 It adds the files that requirements and locks need: included files, `.`, `-e ./lib`, wheels and `--find-links`. They go
 into the bundle, and their digests into the id of the environment. So a change installs the packages again.
@@ -10,14 +10,17 @@ import hashlib
 import json
 import os
 import re
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
-from .. import MesonError, environment
+from .. import MesonError
 from .._values import toml
-from ..bundle import SAME_PACKAGES, Bundle
-from . import modules, worktree
-from .project import argv_of, steps_of
+from . import environment, modules, worktree
+from .bundle import SAME_PACKAGES, Bundle
+from .project import steps_of
+
+if TYPE_CHECKING:
+    from .._schema import Packages
 
 _BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "MANIFEST.in")
 _USUAL_FILES = re.compile(r"README|LICEN[CS]E|COPYING|NOTICE|VERSION|requirements.*\.txt$", re.IGNORECASE)
@@ -28,18 +31,18 @@ _PATH = re.compile(r"(?:[\w.\[\], -]+@\s*)?(file:(?://)?)?([^-;\[].*?)\s*(?:[;\[
 
 
 def add(definition: dict[str, Any], bundle: Bundle) -> None:
+    known: dict[tuple[str, str], Packages] = {}
     for step in steps_of(definition):
-        argv = argv_of(step)
-        is_installer = argv[1:3] == ["-I", "-c"] and argv[4:5] in (["requirements"], ["lock"]) and "produces" in step
-        if is_installer and argv[5] != SAME_PACKAGES:
-            files = _files(argv, bundle)
-            digests = "".join(f"{path} {bundle.digest(path)}\n" for path in sorted(files))
-            step["produces"][0]["id"] += f"-{hashlib.sha256(digests.encode()).hexdigest()[:16]}"
+        if (packages := step.get("packages")) and packages["file"] != SAME_PACKAGES:
+            step["packages"] = known.setdefault((packages["format"], packages["file"]), packages)
+    for packages in known.values():
+        digests = "".join(f"{path} {bundle.digest(path)}\n" for path in sorted(_files(packages, bundle)))
+        packages["digest"] = hashlib.sha256(digests.encode()).hexdigest()[:16]
 
 
-def _files(argv: list[str], bundle: Bundle) -> set[str]:
-    """Returns the files that decide what is installed. Adds the argument with the indexes of a lock."""
-    source, files = argv[5], set()
+def _files(packages: Packages, bundle: Bundle) -> set[str]:
+    """Returns the files that decide what is installed. Adds the indexes of a lock."""
+    source, files = packages["file"], set()
 
     def read(path: str) -> bytes:
         added = bundle.add(path, f"the file {path} that {source} needs")
@@ -48,12 +51,12 @@ def _files(argv: list[str], bundle: Bundle) -> set[str]:
         files.update(added)
         return bundle.files[added[0]].content
 
-    if argv[4] == "lock":
+    if packages["format"] == "lock":
         project = environment.beside(source, "pyproject.toml")
         lock, settings = (toml.parse(environment.decode(read(it)), it) for it in (source, project))
         paths, indexes = _in_lock(source, lock, settings)
-        # An argument is a template, in which `$` has a meaning.
-        argv[6:] = [json.dumps(indexes).replace("$", "\\u0024")]
+        # It is a template, in which `$` has a meaning.
+        packages["indexes"] = json.dumps(indexes).replace("$", "\\u0024")
     else:
         paths = [path for it in environment.read_requirements(source, read) for path in _in_requirements(it)]
     version = environment.beside(source, ".python-version")

@@ -55,7 +55,7 @@ class Mentions:
         if is_step(value):
             self.steps.append(value)
             return [value.__wrapped__] if self._enters_steps else []
-        if isinstance(value, sys.modules["meson.workflows"].Workflow):
+        if isinstance(value, sys.modules["meson._entry.workflows"].Workflow):
             self.workflows.append(value)
             return [value.__wrapped__] if value.is_dynamic else []
         if (scripts := sys.modules.get("meson._graph.scripts")) and isinstance(value, scripts.Script):

@@ -20,7 +20,7 @@ _NAMED = 5
 
 def warn(steps: list[tuple[dict[str, Any], Reach]]) -> None:
     """Warns at the line with `submit()`. `steps` has those that name neither packages nor an image."""
-    imports = [(step["name"], set(_imports(reach, step.get("flavour") == "dynamic"))) for step, reach in steps]
+    imports = [(step["name"], set(_imports(reach, "dynamic" in step))) for step, reach in steps]
     packages = set(filter(_is_package, {name for _, names in imports for name in names}))
     if packages:
         users = {step for step, names in imports if names & packages}

@@ -16,9 +16,9 @@ from functools import cache
 from typing import Any
 
 from .. import _stored
-from ..bundle import Bundle
-from ..call import module_name
+from .._agent.call import module_name
 from . import modules, worktree
+from .bundle import Bundle
 from .keys import Key, arguments_of
 from .modules import Finder, Module
 from .reach import Reach
@@ -41,9 +41,19 @@ def steps_of(definition: Definition) -> Iterator[dict[str, Any]]:
     return (step for _, step in with_workflows(definition))
 
 
-def argv_of(step: dict[str, Any]) -> list[str]:
-    argv: list[str] = _kind(step).get("command", {}).get("argv", [])
-    return argv
+def command_of(step: dict[str, Any]) -> dict[str, Any]:
+    """Returns the variant of a step's `Command`, like `{"shell": "true"}`. Empty: it is another kind of step."""
+    command: dict[str, Any] = _kind(step).get("command", {})
+    return command
+
+
+def is_script(step: dict[str, Any]) -> bool:
+    return "kind" in step and "script" in command_of(step)
+
+
+def texts_of(step: dict[str, Any]) -> list[object]:
+    """Returns the fields beside its command that can name code, files and parameters."""
+    return [step.get(name) for name in ("inputs", "env", "workdir", "image", "used_again")]
 
 
 def _kind(step: dict[str, Any]) -> dict[str, Any]:
@@ -249,10 +259,10 @@ class Project:
         passed = {it for name, of_step in self._passed.items() if name not in in_order for it in of_step}
         earlier = passed.union(*values * is_circle)
         cached = all_passed.union(*(of for step, it, of in zip(steps, reaches, values) if _may_be_cached(step, it)))
-        made = {it for step, call in zip(steps, calls) if call and _is_dynamic(step) for it in self._made_by(*call)}
+        made = {it for step, call in zip(steps, calls) if call and "dynamic" in step for it in self._made_by(*call)}
         literals: dict[int, list[tuple[str, str]]] = {}
         for number, ((workflow, step), reach) in enumerate(zip(with_workflows(definition), reaches)):
-            takes_values = "inputs" in step or has_loop
+            takes_values = "inputs" in step or "packages" in step or has_loop
             if own := self._passed.get(step["name"]):
                 passed, earlier = passed | own, earlier | own
             received = earlier if takes_values else passed
@@ -265,9 +275,11 @@ class Project:
                 # The checks of the caller must not refuse code that the step only may use.
                 wide = reach.copy()
                 key = self._widen(workflow, step, wide, literals[id(workflow)], has_alias and takes_values)
-                step["cache"]["files"] = self._digests(step, wide, listed - called)
+                step["cache"]["files"], installed = self._digests(step, wide, listed - called)
+                if installed:
+                    step["cache"]["packages"] = installed
                 if calls[number] and wide.counted:
-                    step["cache"]["files"][f"(parameters {' '.join(sorted(key.parameters()))})"] = ""
+                    step["cache"]["parameters"] = sorted(key.parameters())
         return reaches
 
     def _made_by(self, file: str, function: str) -> set[tuple[Module, str]]:
@@ -292,8 +304,9 @@ class Project:
         for path in self._configurations:
             reach.add_text(self._text(path))
         key = self._widen(workflow, step, reach, _literals(workflow), has_alias)
-        digests = self._digests(step, reach, set())
-        return {path: it for path, it in digests.items() if path.endswith((".py", " (installed)"))}, key
+        files, installed = self._digests(step, reach, set())
+        code = {path: it for path, it in files.items() if path.endswith(".py")}
+        return {**code, **{f"{name} (installed)": it for name, it in installed.items()}}, key
 
     def _widen(
         self, workflow: Definition, step: dict[str, Any], reach: Reach, literals: list[tuple[str, str]], has_alias: bool
@@ -301,7 +314,7 @@ class Project:
         """Adds the code that a step may find by a name."""
         call = self.call_of(step)
         arguments = arguments_of(self.add_file(call[0])[0], call[1], reach) if call else set()
-        given = json.dumps([step.get("inputs"), step.get("env"), None if call else step["kind"]])
+        given = json.dumps([*texts_of(step), None if call else step["kind"]])
         names = {*re.findall(r"[\w-]+", given), *arguments}
         given += "".join(text for name, text in literals if name in names)
         if reach.counted:
@@ -314,8 +327,7 @@ class Project:
 
     def call_of(self, step: dict[str, Any]) -> tuple[str, str] | None:
         """Returns the file and the name of a step's function."""
-        argv = argv_of(step)
-        file, _, name = argv[3].rpartition(":") if argv[1:3] == ["-m", "meson.call"] and argv[3:] else ("", "", "")
+        file, _, name = command_of(step).get("function", {}).get("target", "").rpartition(":")
         return (file, name) if file in self.bundle.files else None
 
     def _text(self, path: str, endings: tuple[str, ...] = _CONFIGURATIONS) -> str:
@@ -345,20 +357,22 @@ class Project:
         self.add_module(script, finder)
         return script
 
-    def _digests(self, step: dict[str, Any], reach: Reach, listed: set[str]) -> dict[str, str]:
+    def _digests(self, step: dict[str, Any], reach: Reach, listed: set[str]) -> tuple[dict[str, str], dict[str, str]]:
+        """Returns the digests of the files of a step, and those of the installed packages that cannot travel."""
+        installed: dict[str, str] = {}
         named = step["cache"]["files"]
         found = {path: digest for path, digest in named.items() if path in listed or not path.endswith(".py")}
         code: dict[str, list[str]] = {}
         for module in reach.counted:
             top = module.name.partition(".")[0]
             if self._installed.get(top):
-                found[f"{top} (installed)"] = self._installed[top]
+                installed[top] = self._installed[top]
             elif self._paths.get(module):
                 code.setdefault(self._paths[module], []).append(reach.digest(module))
         for folder, data in self._data.items():
             if any(path.startswith(folder) for path in code):
                 found.update({path: self.bundle.digest(path) for path in data})
-        return {**{path: _digest(sorted(digests)) for path, digests in code.items()}, **found}
+        return {**{path: _digest(sorted(digests)) for path, digests in code.items()}, **found}, installed
 
 
 def with_workflows(definition: Definition) -> Iterator[tuple[Definition, dict[str, Any]]]:
@@ -370,17 +384,13 @@ def with_workflows(definition: Definition) -> Iterator[tuple[Definition, dict[st
             yield definition, step
 
 
-def _is_dynamic(step: dict[str, Any]) -> bool:
-    return "MESON_DYNAMIC_FUNCTION" in step.get("env", ())
-
-
 def _code_in(reach: Reach) -> set[tuple[Module, str]]:
     """Returns the classes and functions to which a result can refer."""
     return {(it, name) for it, name in reach.values if not all(of.is_literal for of in it.by_name.get(name, ()))}
 
 
 def _may_be_cached(step: dict[str, Any], reach: Reach) -> bool:
-    if _is_dynamic(step):
+    if "dynamic" in step:
         # It can set these options for any call.
         dumps = [it.dump for counted in reach.counted.values() for it in counted]
         return any("'cache'" in it or "'produces'" in it for it in dumps)

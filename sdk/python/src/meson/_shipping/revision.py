@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from .. import MesonError
-from ..bundle import Bundle
+from .bundle import Bundle
 from .ignored import git, is_versioned
 
 # See `MAX_TAGS` in crates/core/src/run/record.rs.

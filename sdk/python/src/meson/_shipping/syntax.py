@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import copy
+import gc
 import re
 import symtable
 import warnings
@@ -37,12 +38,18 @@ class Use(NamedTuple):
 
 def parse(source: bytes | str) -> list[ast.stmt] | None:
     """Returns `None` if the source is not valid. Its import then fails on the agent, if anything imports it."""
+    # In Python 3.11, the parser fails if a finalizer uses it too, as the traceback of a dropped task does.
+    collects = gc.isenabled()
+    gc.disable()
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         try:
             return ast.parse(source).body
         except (SyntaxError, ValueError, RecursionError):
             return None
+        finally:
+            if collects:
+                gc.enable()
 
 
 def dotted(node: ast.AST) -> tuple[str, ...]:

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .. import MesonError
 from .._runtime.functions import is_step, unwrapped
-from ..pickles import NOTEBOOK, main_name
+from .._values.pickles import NOTEBOOK, main_name
 from . import syntax
 from .modules import Module
 from .reach import Reach
 
 if TYPE_CHECKING:
-    from ..steps import Step
+    from .._graph.steps import Step
 
 _PARSERS = [("parse_args",), ("parse_known_args",)]
 

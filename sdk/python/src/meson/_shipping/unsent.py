@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from itertools import islice
 
-from ..bundle import Bundle
+from .bundle import Bundle
 from .ignored import top_of
 from .memo import Memo
 

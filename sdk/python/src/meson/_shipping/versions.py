@@ -14,10 +14,9 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from .. import pickles
-from .._values import long
-from .._values.encoding import content
-from .._values.forms import FILE, OBJECT, PICKLE, is_file
+from .._values import long, pickles
+from .._values.forms import FILE, OBJECT, PICKLE, content, is_file
+from .._values.typed import plain
 from .._values.version_code import NEEDED
 from .modules import Finder, is_code, package_files, small_data
 from .reach import Reach
@@ -51,7 +50,11 @@ def store(name: str, value: Any, root: str, new_path: Callable[[str], str], more
                 part.clear()
                 part[OBJECT] = {"type": "versioned_pickle", "value": {FILE: copied}}
             part[OBJECT]["code"] = {FILE: path}
-    return dict(value) if is_file(value) else long.store(name, value, new_path)
+    if is_file(value):
+        return dict(value)
+    # A version is one file, so its types are inside. A selection could not look through them.
+    has_types = plain(value) != value
+    return {FILE: long.write_with_files(name, value, new_path)} if has_types else long.store(name, value, new_path)
 
 
 def _folder(names: set[Name]) -> str:

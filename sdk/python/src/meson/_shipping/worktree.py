@@ -11,8 +11,8 @@ from contextlib import suppress
 
 from .. import MesonError
 from .._values import long
-from ..bundle import _MAX_FILES, Bundle
 from . import private
+from .bundle import _MAX_FILES, Bundle
 from .ignored import Rules
 
 _REMEDY = "add it to .gitignore; if the script reads it, name it in `data` (mesonctl run --data PATH)"

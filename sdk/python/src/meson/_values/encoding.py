@@ -1,6 +1,7 @@
 """Converts the values of Python to JSON with files, and back.
 
-JSON stays as it is. Tuples become lists, and simple keys become texts. Other values become objects with a special key:
+JSON stays as it is. Tuples become lists, simple keys become texts, and `typed` notes what they were.
+Other values become objects with a special key:
 
     {"$file": PATH}              a file or folder; `values` lists the kinds of files
     {"$float": "nan"}            also `inf` and `-inf`
@@ -12,20 +13,22 @@ from __future__ import annotations
 import os
 
 from .. import MesonError
+from . import typed
 from .forms import (
     ARRAY,
     FILE,
     FLOAT,
-    IN_FOLDER,
-    JSON,
-    KINDS,
     OBJECT,
     PART,
     PICKLE,
+    RESULTS,
     TABLE,
+    TYPES_IN_FOLDER,
     Unknown,
+    content,
     is_a,
     is_file,
+    is_long,
     is_unicode,
     place_tag,
 )
@@ -50,9 +53,15 @@ class Pickle:
 
 
 class Encoder:
-    """Converts one value. `new_path` returns an unused path for the name of a file."""
+    """Converts one value. `new_path` returns an unused path for the name of a file.
 
-    def __init__(self, name: str, new_path: Callable[[str], str], is_output: bool = False) -> None:
+    Without `keeps_types`, it writes what other languages see, for programs and for a definition in format 1.
+    """
+
+    def __init__(
+        self, name: str, new_path: Callable[[str], str], is_output: bool = False, keeps_types: bool = False
+    ) -> None:
+        self._keeps_types, self._has_types = keeps_types, False
         self._name = name
         self._is_output = is_output
         self._new_path = new_path
@@ -63,12 +72,32 @@ class Encoder:
         # The paths of the code that versions have brought, by its content.
         self.archives: dict[bytes, str] = {}
         self.depth = 0
-        self.has_warned = False
         # The addresses of the values around the current one.
         self._open: set[int] = set()
 
+    def whole(self, value: object, exact: bool = False) -> Any:
+        """Returns JSON that has all its types at the top."""
+        encoded = self.encode(value, exact)
+        if not self._has_types:
+            return encoded
+        encoded, types = typed.at_top(encoded)
+        return typed.wrap(encoded, typed.shortened(types, self._new_path))
+
+    def with_kind(self, encoded: Any, value: object) -> Any:
+        """Adds to the JSON of a value what it lacks."""
+        if not self._keeps_types:
+            return encoded
+        if type(value) is tuple:
+            kind = {"type": "tuple"}
+        else:
+            from .kinds import describe
+
+            kind = describe(self, value, isinstance(encoded, dict) and OBJECT not in encoded)
+        self._has_types |= bool(kind)
+        return typed.wrap(encoded, {"": kind} if kind else {})
+
     def encode(self, value: Any, exact: bool = False) -> Any:
-        """Returns JSON. With `exact`, also tuples, keys and subclasses keep their types.
+        """Returns JSON. With `exact`, only Python reads it, so tuples, keys and subclasses become objects too.
 
         Raises:
             MesonError: Meson cannot store the value.
@@ -94,13 +123,14 @@ class Encoder:
     def _composite(self, value: Any, exact: bool) -> Any:
         kind = type(value)
         if kind is list or (not exact and isinstance(value, (list, tuple)) and not is_a(value, "enum", "Enum")):
-            return list(value) if _are_plain(value) else [self.encode(item, exact) for item in value]
+            items = list(value) if _are_plain(value) else [self.encode(item, exact) for item in value]
+            return items if kind is list else self.with_kind(items, value)
         if kind is dict or (not exact and isinstance(value, dict) and kind.__module__ == "collections"):
             fields = self.fields(value, exact)
             if fields is not None:
-                return fields
+                return fields if kind is dict and {str} >= set(map(type, value)) else self.with_kind(fields, value)
         elif isinstance(value, Pickle):
-            from ..pickles import write_with_version
+            from .pickles import write_with_version
 
             return self.write(PICKLE, lambda path: write_with_version(self, value.value, path))
         from .objects import encode
@@ -111,27 +141,16 @@ class Encoder:
         """Returns a dict as an object of JSON. `None`: its keys cannot be texts without a loss."""
         keys = [key if type(key) is str else None if exact else _key(key) for key in value]
         texts = [key for key in keys if key is not None and is_unicode(key)]
-        if len(set(texts)) < len(keys) or OBJECT in texts or texts == [FLOAT]:
+        if len(set(texts)) < len(keys) or OBJECT in texts or texts in ([FLOAT], [RESULTS]):
+            return None
+        if len(texts) == 2 and {typed.VALUE, typed.TYPES} == set(texts):
             return None
         if exact and {"$artifact", "$external"}.intersection(texts):
             return None
-        if texts != list(value):
-            self._warn_about_keys()
         fields = {key: self.encode(item, exact) for key, item in zip(texts, value.values())}
         if is_file(fields):
             return self.file(fields[FILE])
         return fields
-
-    def _warn_about_keys(self) -> None:
-        import warnings
-
-        if not self.has_warned:
-            self.has_warned = True
-            warnings.warn(
-                f'the keys of a dict in `{self._name}` become strings, like "0" for 0; to keep them, wrap the dict in '
-                "meson.pickle(), or use @workflow(dynamic=True)",
-                stacklevel=1,
-            )
 
     def file(self, path: str | os.PathLike[str]) -> dict[str, Any]:
         if "MESON_SCRATCH" in os.environ:
@@ -174,13 +193,9 @@ def _key(key: Any) -> str | None:
     """Returns the text that JSON has for a number, a boolean or None."""
     import json
 
-    if is_a(key, "enum", "Enum"):
-        return None
     if is_a(key, "numpy", "generic") and key.dtype.kind in "biufU":
         key = key.item()
-    if isinstance(key, str):
-        return str(key)
-    return json.dumps(key) if key is None or isinstance(key, (int, float)) else None
+    return key if type(key) is str else json.dumps(key) if key is None or type(key) in (bool, int, float) else None
 
 
 def decode(value: Any, table: str = "", folder: str = "") -> Any:
@@ -196,6 +211,9 @@ def decode(value: Any, table: str = "", folder: str = "") -> Any:
         return value
     if is_file(value):
         return _read_file(os.path.join(folder, value[FILE]), table, value.get(PART, ""))
+    if typed.is_typed(value):
+        types = decode(typed.read(value[typed.TYPES], folder), table, folder)
+        return typed.applied(decode(value[typed.VALUE], table, folder), types, _as_kind)
     if len(value) == 1 and value.get(FLOAT) in ("nan", "inf", "-inf"):
         return float(value[FLOAT])
     fields = {key: decode(item, table, folder) for key, item in value.items()}
@@ -206,20 +224,13 @@ def decode(value: Any, table: str = "", folder: str = "") -> Any:
     return fields
 
 
-def content(path: str) -> str:
-    """Returns the file with the value, if a folder contains one. Otherwise returns the path."""
-    if os.path.isfile(os.path.join(path, IN_FOLDER)):
-        return os.path.join(path, IN_FOLDER)
-    # An artifact in `produces` has a name without an ending, so its folder contains the file.
-    names = os.listdir(path) if os.path.isdir(path) else []
-    if len(names) == 1 and names[0] in [f"{os.path.basename(path)}.{kind}" for kind in KINDS]:
-        return os.path.join(path, names[0])
-    return path
+def _as_kind(value: Any, kind: dict[str, Any]) -> object:
+    # The module takes time to import, and most kinds are this one.
+    if kind == {"type": "tuple"}:
+        return tuple(value)
+    from .kinds import convert
 
-
-def is_long(path: str) -> bool:
-    """Returns whether a file has the JSON of a value."""
-    return os.path.basename(path) == IN_FOLDER or path.endswith(f".{JSON}")
+    return convert(value, kind)
 
 
 def _read_file(path: str, table: str, pointer: str) -> object:
@@ -229,14 +240,17 @@ def _read_file(path: str, table: str, pointer: str) -> object:
         import json
 
         with open(path, encoding="utf-8") as file:
-            return decode(json.load(file), table, os.path.dirname(path))
+            value, types = json.load(file), os.path.join(os.path.dirname(path), TYPES_IN_FOLDER)
+        if os.path.isdir(types):
+            value = typed.wrap(value, {"stored": {FILE: TYPES_IN_FOLDER}, "at": ""})
+        return decode(value, table, os.path.dirname(path))
     if name.endswith((f".{TABLE}", f".{ARRAY}")):
         from . import tables
 
         keys = [key.replace("~1", "/").replace("~0", "~") for key in pointer.split("/")[1:]]
         return tables.read(path, table, keys) if name.endswith(TABLE) else tables.read_array(path, keys)
     if name.endswith(f".{PICKLE}"):
-        from ..pickles import read_with_version
+        from .pickles import read_with_version
 
         return read_with_version(path)
     from pathlib import Path

@@ -12,11 +12,12 @@ import shutil
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from .encoding import content
-from .forms import FILE, IN_FOLDER, JSON, OBJECT, OUTLINE, is_file
+from .forms import FILE, IN_FOLDER, JSON, OBJECT, OUTLINE, content, is_file
 
 # The size of an outline. A step after a loop gets those of all iterations.
 _OUTLINE_BYTES = 4 << 10
+# The outline is a part of an output, and needs two levels for each of these.
+_OUTLINE_LEVELS = 30
 # Longer parts are not in the outline.
 _PART_BYTES = 256
 # Long texts are written in parts of this length. To encode such a text at once, Python copies all of it.
@@ -39,13 +40,18 @@ def files_in(value: object) -> Iterator[dict[str, Any]]:
 
 def store(name: str, value: object, new_path: Callable[[str], str]) -> dict[str, Any]:
     """Writes JSON to a file, or with its files to a folder. Returns the reference."""
+    return {FILE: write_with_files(name, value, new_path), OUTLINE: _outline(value, _OUTLINE_BYTES)}
+
+
+def write_with_files(name: str, value: object, new_path: Callable[[str], str]) -> str:
+    """Returns the path of the new file or folder."""
     if next(files_in(value), None):
         path = new_path(f"{name}.value")
         write_folder(value, path)
     else:
         path = new_path(f"{name}.{JSON}")
         write(value, path)
-    return {FILE: path, OUTLINE: _outline(value, _OUTLINE_BYTES)}
+    return path
 
 
 def load(path: str) -> Any:
@@ -131,7 +137,7 @@ def entries(
             yield entry, ""
 
 
-def _outline(value: object, room: int) -> dict[str, Any]:
+def _outline(value: object, room: int, levels: int = _OUTLINE_LEVELS) -> dict[str, Any]:
     """Returns the length of a list, the short parts, and the outlines of other lists and dicts."""
     if isinstance(value, list):
         outline: dict[str, Any] = {"length": len(value)}
@@ -151,9 +157,10 @@ def _outline(value: object, room: int) -> dict[str, Any]:
         elif isinstance(part, (list, dict)):
             nested.append((key, part))
     for number, (key, part) in enumerate(nested):
-        if room <= len(key):
+        if room <= len(key) or not levels:
             break
-        inner = part.get(OUTLINE, {}) if is_file(part) else _outline(part, room // (len(nested) - number) - 32)
+        share = room // (len(nested) - number) - 32
+        inner = part.get(OUTLINE, {}) if is_file(part) else _outline(part, share, levels - 1)
         if inner:
             outline.setdefault("outlines", {})[key] = inner
             room -= len(key) + len(to_text(inner)) + 4

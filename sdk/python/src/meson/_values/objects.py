@@ -9,9 +9,11 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
-from .. import MesonError, pickles
+from .. import MesonError
+from . import pickles
 from .forms import IS_PLACE, OBJECT, is_a, is_place, is_unicode, read_place
 
 if TYPE_CHECKING:
@@ -29,11 +31,15 @@ def _tagged(kind: str, value: object) -> dict[str, Any]:
 def encode(encoder: Encoder, value: Any, exact: bool) -> Any:
     """Returns JSON for a value that is none of its types."""
     if is_a(value, "enum", "Enum") and pickles.is_global(type(value)):
-        return {OBJECT: {"type": "enum", **_class(encoder, value), "value": encoder.encode(value.value, True)}}
+        return {OBJECT: {"type": "enum", **class_of(encoder, value), "value": encoder.encode(value.value, True)}}
     for convert in (_built_in, _path, _data, _with_fields):
         converted = convert(encoder, value, exact)
         if converted is not NO_VALUE:
             return converted
+    return pickled(encoder, value)
+
+
+def pickled(encoder: Encoder, value: object) -> dict[str, Any]:
     return {OBJECT: {"type": "pickle", "class": type(value).__name__, **pickles.dump(encoder, value, _travels)}}
 
 
@@ -44,7 +50,8 @@ def _built_in(encoder: Encoder, value: Any, exact: bool) -> Any:
         # Python refuses to convert long decimal numbers.
         return _tagged("int", str(value) if value.bit_length() < 2048 else hex(value))
     if kind is dict or (not exact and isinstance(value, dict) and kind.__module__ == "collections"):
-        return _tagged("dict", [[encoder.encode(key, True), encoder.encode(it, exact)] for key, it in value.items()])
+        pairs = _tagged("dict", [[encoder.encode(key, True), encoder.encode(it, exact)] for key, it in value.items()])
+        return pairs if kind is dict else encoder.with_kind(pairs, value)
     if kind in (tuple, set, frozenset):
         items = [encoder.encode(item, True) for item in value]
         # Equal sets must give equal JSON, so that cached steps are reused.
@@ -99,7 +106,7 @@ def _data(encoder: Encoder, value: Any, exact: bool) -> Any:
     is_array = is_a(value, "numpy", "ndarray")
     if not (exact or is_time or is_array) and hasattr(type(value), "item") and value.shape == ():
         item = value.item()
-        return encoder.encode(item) if type(item) is not type(value) else NO_VALUE
+        return encoder.with_kind(encoder.encode(item), value) if type(item) is not type(value) else NO_VALUE
     from . import tables
 
     return tables.write(encoder, value) or NO_VALUE
@@ -109,7 +116,7 @@ def _with_fields(encoder: Encoder, value: Any, exact: bool) -> Any:
     kind = type(value)
     if not exact and isinstance(value, (int, float, str)) and kind not in (int, float, str):
         base = next(base for base in (int, float, str) if isinstance(value, base))
-        return encoder.encode(str.__str__(value) if base is str else base(value))
+        return encoder.with_kind(encoder.encode(str.__str__(value) if base is str else base(value)), value)
     is_model = is_a(value, "pydantic.main", "BaseModel") or is_a(value, "pydantic.v1.main", "BaseModel")
     fields: Any
     state: dict[str, Any] = {}
@@ -128,7 +135,9 @@ def _with_fields(encoder: Encoder, value: Any, exact: bool) -> Any:
     encoded = encoder.fields(fields, form != "mapping")
     if encoded is None:
         return NO_VALUE
-    tag = {"type": form, **_class(encoder, value)}
+    if form == "mapping" and set(map(type, value)) - {str}:
+        return encoder.with_kind(encoded, value)
+    tag = {"type": form, **class_of(encoder, value)}
     return {**encoded, OBJECT: {**tag, "state": encoder.encode(state, True)} if state else tag}
 
 
@@ -153,7 +162,7 @@ def _is_slot(kind: type, name: str, value: object) -> bool:
     return type(getattr(kind, name, None)).__name__ == "member_descriptor" and hasattr(value, name)
 
 
-def _class(encoder: Encoder, value: object) -> dict[str, Any]:
+def class_of(encoder: Encoder, value: object) -> dict[str, Any]:
     """Returns the fields of a tag by which a reader finds the class of a value."""
     if brought := pickles.in_version(type(value)):
         archive = brought[0]
@@ -190,6 +199,12 @@ _READERS: dict[str, Callable[[Any], object]] = {
     "tuple": tuple,
     "uuid": _from_text("uuid", "UUID"),
 }
+
+
+def find_class(tag: dict[str, Any]) -> Any:
+    """Returns the class for the decoded result of `class_of`."""
+    with pickles.with_code(tag["code"].read_bytes()) if "code" in tag else nullcontext():
+        return pickles.find(*tag["class"].split(":"))
 
 
 def restore(tag: dict[str, Any], fields: dict[str, Any]) -> object:

@@ -19,8 +19,8 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from .. import MesonError, _imported_early
-from ..pickles import Pickler, Unpickler, missing
 from .forms import ARRAY, OUTLINE, TABLE
+from .pickles import Pickler, Unpickler, missing
 
 if TYPE_CHECKING:
     from .encoding import Encoder

@@ -8,11 +8,12 @@ import os
 import shutil
 import tarfile
 import tempfile
+import weakref
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 from .. import MesonError
-from . import long
+from . import long, typed
 from .encoding import Encoder
 from .forms import FILE, OUTLINE, is_file
 
@@ -29,8 +30,12 @@ class Uploads:
 
     def __init__(self, inside: str | None = None) -> None:
         self._folder = tempfile.TemporaryDirectory(prefix="meson-", dir=inside)
-        # Whether tuples, keys and subclasses keep their types, as in the calls of a dynamic workflow.
+        # The finalizer of the folder itself would emit a ResourceWarning.
+        weakref.finalize(self, self._folder.cleanup)
+        # Whether only Python reads the values, as in the calls of a dynamic workflow.
         self.is_exact = False
+        # See `Encoder`.
+        self.keeps_types = True
         # Chooses the entries of a folder of the user. It gets the folder and `named`. `None`: all are sent.
         self.select: Callable[[str, Collection[str]], _Entries] | None = None
         # The files in such folders that the user has named too.
@@ -59,12 +64,11 @@ class Uploads:
     def has(self, path: str) -> bool:
         return path.startswith(self._folder.name + os.sep)
 
-    def encode(self, name: str, value: object, place: str, warns: bool = True, exact: bool = False) -> Any:
+    def encode(self, name: str, value: object, place: str, exact: bool = False, is_for_program: bool = False) -> Any:
         """Returns JSON with the paths of files. `place` is the line of the user."""
-        encoder = Encoder(name, self.new_path)
-        encoder.has_warned = not warns
+        encoder = Encoder(name, self.new_path, keeps_types=self.keeps_types and not is_for_program)
         try:
-            encoded = encoder.encode(value, exact or self.is_exact)
+            encoded = encoder.whole(value, exact or self.is_exact)
             for file in encoder.files:
                 _check_size(file[FILE], self._entries)
         except MesonError as error:
@@ -74,7 +78,7 @@ class Uploads:
 
     def store(self, name: str, value: object) -> dict[str, Any]:
         """Returns a file for JSON that is too long for a definition."""
-        return long.store(name, value, self.new_path)
+        return typed.store(name, value, self.new_path)
 
     def refer(self, value: Any) -> Any:
         """Replaces the paths in JSON by references to the store."""

@@ -7,10 +7,9 @@ import sys
 from typing import Any
 
 from .. import MesonError
-from .._values import long
-from .._values.encoding import content
-from .._values.forms import FILE, is_file
-from ..values import MAX_OUTPUT_BYTES, of_step, writer
+from .._values import long, typed
+from .._values.forms import FILE, content, is_file
+from .._values.values import MAX_OUTPUT_BYTES, of_step, writer
 from .kinds import Reading, is_stored_list
 
 # As in `call`.
@@ -52,7 +51,7 @@ def _is_short_list(path: str) -> bool:
 
 if __name__ == "__main__":
     try:
-        {"divide": _divide, "join": _join}[sys.argv[1]](of_step().inputs)
+        {"divide": _divide, "join": _join}[sys.argv[1]](typed.for_batches(of_step().inputs))
     except MesonError as error:
         print(error, file=sys.stderr)
         sys.exit(_NOT_RETRIED)

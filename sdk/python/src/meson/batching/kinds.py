@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 from .. import MesonError
 from .._values import long
-from .._values.encoding import Encoder, content, decode, is_long
-from .._values.forms import FILE, FLOAT, OBJECT, PART, TABLE, is_file
+from .._values.encoding import Encoder, decode
+from .._values.forms import FILE, FLOAT, OBJECT, PART, TABLE, content, is_file, is_long
 
 # Returns an unused path for the name of a file.
 NewPath = Callable[[str], str]

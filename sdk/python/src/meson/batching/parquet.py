@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from .. import MesonError
 from .._values import tables
-from ..pickles import Pickler
+from .._values.pickles import Pickler
 from . import columns, parquet_types
 from .columns import other_type
 from .kinds import Content

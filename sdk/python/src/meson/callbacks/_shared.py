@@ -11,8 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from .._runtime.script import progress
 from .._runtime.training import checkpoint_dir
-from ..script import progress
 
 
 def folders(number: int) -> tuple[Path, Path]:

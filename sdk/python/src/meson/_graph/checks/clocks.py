@@ -8,10 +8,9 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from types import BuiltinFunctionType, CodeType, FrameType, MethodType
 
-from ... import flow
-from ...placeholders import Place
-from .. import frames, source
+from .. import flow, frames, source
 from ..frames import Scope
+from ..placeholders import Place
 
 _TIME = "time; use meson.scheduled_at(), or read the clock in a step"
 _RANDOM = "random value; use meson.run_id(), or draw it in a step"

@@ -7,8 +7,7 @@ import inspect
 import sys
 from types import FrameType, ModuleType
 
-from ... import flow
-from .. import frames, source
+from .. import flow, frames, source
 from ..frames import Scope
 
 # Methods of paths and files. Those of other objects count if they change the object; see `state`.

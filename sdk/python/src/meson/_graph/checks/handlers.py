@@ -9,11 +9,10 @@ from contextlib import ExitStack, nullcontext
 from functools import partial
 from types import FrameType
 
-from ... import flow
-from ...placeholders import Place, refusal
-from ...steps import Step
-from .. import frames, returns, source
+from .. import flow, frames, returns, source
 from ..frames import Scope
+from ..placeholders import Place, refusal
+from ..steps import Step
 
 _TRY: tuple[type[ast.Try], ...] = (ast.Try, getattr(ast, "TryStar", ast.Try))
 _CLEANUP = "call a step with @step(cleanup=True)"

@@ -8,10 +8,9 @@ from contextlib import suppress
 from enum import Enum
 from typing import Any
 
-from ... import flow
-from ...placeholders import Place, Placeholder, refusal
-from .. import evidence, source
+from .. import evidence, flow, source
 from ..frames import Scope, is_of_meson
+from ..placeholders import Place, Placeholder, refusal
 from ..state import nested
 
 Test = Callable[[Any], object]

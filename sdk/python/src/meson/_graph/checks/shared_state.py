@@ -17,8 +17,8 @@ from ..._shipping import syntax, targets
 from ..._shipping.left_behind import SETTING
 from ..._shipping.mentions import Mentions, codes
 from ..._shipping.seeds import DRAWS
-from ...placeholders import Place
 from .. import frames, source
+from ..placeholders import Place
 from . import clocks
 
 # A global name or an attribute of a class: the address of its module's names or of its class, and the name.

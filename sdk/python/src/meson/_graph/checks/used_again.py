@@ -7,11 +7,11 @@ import os
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ... import flow
 from ..._runtime.mutation import FILES, STREAMS
-from ...flow import Call, ForEach, LoopVariable, Parameter, Repeat, When
-from ...placeholders import Placeholder, Source, keys_of, placeholders_in, source_of
-from ...returned import NAME, OTHERWISE
+from ..._shipping.returned import NAME, OTHERWISE
+from .. import flow
+from ..flow import Call, ForEach, LoopVariable, Parameter, Repeat, When
+from ..placeholders import Placeholder, Source, keys_of, placeholders_in, source_of
 from .later_reads import Path, Position, is_plain, parts, starts_with
 
 # A step compares at most this many parts of an argument.

@@ -14,12 +14,12 @@ from collections.abc import Callable
 from types import CodeType, FrameType
 from typing import Any
 
-from ... import MesonError, flow
+from ... import MesonError
 from ..._runtime import PACKAGE
 from ..._runtime.functions import unwrapped
-from ...placeholders import DYNAMIC, Place, Placeholder, refusal, source_of
-from .. import frames, source
+from .. import flow, frames, source
 from ..frames import Scope
+from ..placeholders import DYNAMIC, Place, Placeholder, refusal, source_of
 from . import clocks, effects, handlers, questions, used_again
 from .arguments import DESCRIPTION
 from .later_reads import Position

@@ -1,0 +1,1 @@
+../../../../../../python/src/meson/_client/client.py

@@ -1,1 +1,0 @@
-../../../../../python/src/meson/client.py

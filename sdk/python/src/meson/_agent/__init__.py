@@ -1,0 +1,1 @@
+"""The programs that an executor starts for the function of a step."""

@@ -1,0 +1,1 @@
+"""Where work begins: the workflows of a program, and the requests of `mesonctl`."""

@@ -1,1 +1,0 @@
-"""Runs a command without a workflow file."""
