@@ -32,6 +32,7 @@ export const routes: Route[] = [
   },
   { path: "/artifacts", nav: "Artifacts", key: "f", page: lazy(() => import("./pages/artifacts/Artifacts")) },
   { path: "/artifacts/:name", page: lazy(() => import("./pages/artifacts/Artifact")) },
+  { path: "/artifacts/:name/code", page: lazy(() => import("./pages/code/VersionCode")) },
   { path: "/pools", nav: "Pools", key: "p", page: lazy(() => import("./pages/pools/Pools")) },
   { path: "/cluster", nav: "Cluster", key: "c", page: lazy(() => import("./pages/cluster/Cluster")) },
 ];

@@ -26,6 +26,7 @@ test("a command runs again with its own code and variables, beside a schedule", 
     await expect(page.getByRole("dialog")).toContainText("sh show.sh experiment");
     await expectAccessible(page);
     if (expected.startsWith("nightly")) await page.getByLabel("Use the deployed version").check();
+    else await page.getByLabel("Run all steps").check();
     await page.getByRole("button", { name: "Start the run" }).click();
     await expect(page).not.toHaveURL(new RegExp(first));
     await expect(page.getByText(expected)).toBeVisible();
@@ -66,9 +67,14 @@ test("continue a failed script with the shown command, and promote it", async ({
   await expect(page.getByRole("application", { name: /^loss/ })).toBeInViewport({ ratio: 1 });
   await expect(page.locator(".origin")).toContainText(`${commit} with uncommitted changes`);
   await expect(page.locator(".step-view dt").getByText("rows.csv")).toBeVisible();
-  await expect(page.getByText(/MESON_|linked_data/).filter({ visible: true })).toHaveCount(0);
+  await expect(page.getByText(/MESON_|linked_data|workdir/).filter({ visible: true })).toHaveCount(0);
   await page.getByText("Internals").click();
-  await expect(page.getByText("MESON_WORKDIR")).toBeVisible();
+  await expect(
+    page
+      .locator(".step-view dt")
+      .getByText(/^workdir/)
+      .first(),
+  ).toBeVisible();
 
   await page.getByRole("button", { name: "Promote…" }).click();
   await page.getByLabel("Alias").fill("mended");
@@ -114,7 +120,7 @@ test("page through the calls of a dynamic run, and promote a value", async ({ pa
   await expect(rows.nth(2)).toContainText("fit(depth=4");
   await expect(rows.last()).toBeInViewport();
   await expect(page.getByText("Internals")).toBeVisible();
-  await expect(page.getByText(/MESON_|meson\.call/).filter({ visible: true })).toHaveCount(0);
+  await expect(page.getByText(/MESON_|meson\.call|catalog/).filter({ visible: true })).toHaveCount(0);
 
   await page.getByRole("button", { name: "Last page" }).click();
   await page.reload();

@@ -15,7 +15,7 @@ test("compare the code of runs, and choose the pair", async ({ page }) => {
   shell(project, "sed -i s/0.1/0.3/ train.sh; echo 'exit 1' >> train.sh; printf '\\0b' > weights.bin");
   const third = finish(project, "--keep out -- sh train.sh --seed 2");
   const code = codeOn(page);
-  const internals = page.getByText(/MESON_WORKDIR|earlier_order/).filter({ visible: true });
+  const internals = page.getByText(/workdir|earlier_order/).filter({ visible: true });
 
   await page.goto(`/runs/${third}`);
   await expect(page.locator(".changes")).toContainText("train.sh changed");

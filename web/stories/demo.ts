@@ -30,6 +30,7 @@ export function prepare(runs = 2, seeds = 2): Place[] {
   return [
     { name: "workflows", path: "/workflows", shows: "forecast" },
     { name: "workflow", path: "/workflows/churn", shows: "growth" },
+    { name: "calendar", path: "/workflows/recommendations", shows: "in Europe/Berlin" },
     { name: "runs", path: "/runs", shows: "forecast" },
     { name: "experiments", path: "/runs?workflow=prices&sort=fit.mae", shows: "fit.r2" },
     { name: "results", path: `/runs/${prices}`, shows: "Parameters of the run" },

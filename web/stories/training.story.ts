@@ -145,6 +145,7 @@ workflow(name = "ranked", flow = for_each(over = {"n": [1, 2]}, do = fit) >> pac
   await alias.getByRole("button", { name: "Go back…" }).click();
   await dialog.getByRole("button", { name: "Move the alias back" }).click();
   await alias.getByRole("button", { name: "History (2)" }).click();
+  await expect(alias.getByRole("button", { name: "Go back…" })).toBeHidden();
   await expect(alias.getByRole("listitem")).toHaveText([/^new/, /^old/]);
   await alias.getByRole("button", { name: "Delete…" }).click();
   await dialog.getByRole("button", { name: "Delete the alias" }).click();

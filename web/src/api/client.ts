@@ -1,6 +1,7 @@
 import createFetchClient from "openapi-fetch";
 import createQueryClient from "openapi-react-query";
 import { partialLists } from "./missing";
+import { longIntegers } from "./numbers";
 import type { ErrorBody, ErrorDetail, paths } from "./schema";
 
 /** Sends requests. Use it for reads without a cache, such as logs. */
@@ -17,7 +18,14 @@ const unavailable: ErrorDetail = {
   remedy: "Meson tries again as soon as it is connected",
 };
 
-client.use(partialLists);
+client.use(partialLists, longIntegers);
+
+// Without the parameter, a definition has format 1, which lacks the typed fields.
+const WITH_DEFINITION = ["/v1/runs/{run}/definition", "/v1/workflows/{workflow}/versions/{version}"];
+client.use({
+  onRequest: ({ request, schemaPath }) =>
+    WITH_DEFINITION.includes(schemaPath) ? new Request(`${request.url}?format=2`, request) : undefined,
+});
 
 // A proxy in between has errors of its own.
 client.use({

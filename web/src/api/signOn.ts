@@ -1,5 +1,4 @@
-import { client } from "./client";
-import type { ErrorBody } from "./schema";
+import { client, errorOf } from "./client";
 
 /** A sign-on that this tab has started. */
 export interface Started {
@@ -16,14 +15,10 @@ function storageKey(url: string): string {
   return `sign-on ${new URL(url).searchParams.get("state")}`;
 }
 
-function asError(body: ErrorBody): Error {
-  return Object.assign(new Error(body.error.message), body);
-}
-
 /** Sends the browser to a provider. */
 export async function startSignOn(provider: string): Promise<void> {
   const { data, error } = await client.POST("/v1/sign-on/start", { body: { provider } });
-  if (!data) throw asError(error);
+  if (!data) throw errorOf(error);
   const started: Started = { flow: data.flow, page: location.href };
   sessionStorage.setItem(storageKey(data.url), JSON.stringify(started));
   location.assign(data.url);
@@ -38,7 +33,7 @@ export function findStarted(response: string): Started | undefined {
 /** Gets the cookie, and opens the page that the person wanted to see. */
 export async function finishSignOn({ flow, page }: Started, response: string): Promise<null> {
   const { error } = await client.POST("/v1/sign-on/session", { body: { flow, response } });
-  if (error) throw asError(error);
+  if (error) throw errorOf(error);
   sessionStorage.removeItem(storageKey(response));
   location.replace(page);
   return null;

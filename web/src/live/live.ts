@@ -1,6 +1,7 @@
 import type { Query } from "@tanstack/react-query";
 import { useEffect } from "react";
 import { queries } from "../api/queries";
+import { workflowOf } from "../parts/ids";
 import { store } from "../parts/store";
 import { type Changes, Stream, type Update } from "./stream";
 
@@ -10,6 +11,7 @@ const PAUSE_MS = 400;
 const PAUSE_FACTOR = 2;
 /** Lists that a change of any run or workflow can affect. */
 const LISTS = ["/v1/runs", "/v1/workflows", "/v1/approvals", "/v1/artifacts", "/v1/limits"];
+const DAYS = "/v1/workflows/{workflow}/days";
 
 let send: (runs: string[] | null) => void = () => {};
 const connected = store(true);
@@ -51,6 +53,8 @@ function isAffected({ queryKey }: Query, changes: Changes): boolean {
   if (path === "/v1/session") return false;
   if (changes.everything) return true;
   if (run) return changes.runs.includes(run) || changes.steps.includes(run);
+  // The calendar also shows the states of the runs of its workflow.
+  if (path === DAYS && changes.runs.some((it) => workflowOf(it) === workflow)) return true;
   if (workflow) return changes.workflows.includes(workflow);
   return LISTS.includes(path) && changes.runs.length + changes.workflows.length > 0;
 }

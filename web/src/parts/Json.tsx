@@ -3,14 +3,14 @@ import { Link, useParams } from "wouter";
 import { Button } from "./Button";
 import { CopyButton } from "./CopyButton";
 import { formatBytes, formatCount } from "./amounts";
-import { type StoredFile, fileOf, filesIn, formatReadable, wholeName } from "./values";
+import { type StoredFile, fileOf, filesIn, formatReadable, toJson, wholeName } from "./values";
 
 const LONG = 200;
 const FIRST_FILES = 5;
 
 /** Formats a value as users write it in a workflow file. */
 export function formatValue(value: unknown): string {
-  return typeof value === "string" ? value : JSON.stringify(value);
+  return typeof value === "string" ? value : toJson(value);
 }
 
 /** A value of a parameter or an output, with a link to each of its files. Long ones are folded. */
@@ -36,7 +36,7 @@ function Text({ value, label }: { value: unknown; label: string }) {
       </code>
     );
   }
-  const full = typeof value === "string" ? value : JSON.stringify(value, null, 2);
+  const full = typeof value === "string" ? value : toJson(value, 2);
   return (
     <details className="value">
       <summary>

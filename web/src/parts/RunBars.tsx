@@ -2,6 +2,7 @@ import { useLocation } from "wouter";
 import type { RecentRun } from "../api/schema";
 import { durationMs, formatDuration } from "./durations";
 import { stateOf } from "./states";
+import { formatZoned } from "./zoned";
 
 const BARS = 10;
 const MIN_PX = 7;
@@ -24,7 +25,7 @@ export function RunBars({ runs }: { runs: RecentRun[] }) {
       {[...runs].reverse().map((run) => (
         <span
           key={run.id}
-          title={`${stateOf(run.state).label}, ${formatDuration(durationMs(run))}`}
+          title={`${stateOf(run.state).label}, ${formatDuration(durationMs(run))}${run.time ? `, for ${formatZoned(run.time)}` : ""}`}
           onClick={() => navigate(`/runs/${run.id}`)}
         >
           <i className={`s-${stateOf(run.state).look}`} style={{ height: height(run) }} />

@@ -2,10 +2,10 @@
 import type { Definition, Node, StepView } from "../api/schema";
 
 /** The steps of a run, in the order of its definition. */
-type Steps = { name: string; kind: string }[];
+type Steps = Pick<StepView, "name" | "program">[];
 
 /** Returns whether a step is the function of a dynamic workflow. */
-export const isFunction = ({ kind }: { kind: string }): boolean => kind === "dynamic";
+export const isFunction = ({ program }: Pick<StepView, "program">): boolean => program === "dynamic";
 
 /** Returns whether the iterations of a node are the calls of a function. */
 export const isCalls = ({ kind }: Node): boolean => "for_each" in kind && kind.for_each.over.length === 0;

@@ -6,9 +6,10 @@ export function workflowOf(run: string): string {
   return run.replace(/-[^-]*$/, "");
 }
 
-/** Returns the start of the random part of a run's id. */
+/** Returns the start of the random part of a run's id. The id of a scheduled run has a time instead, and needs all of it. */
 export function shortId(run: string): string {
-  return run.split("-").at(-1)!.slice(0, ID_CHARS);
+  const end = run.split("-").at(-1)!;
+  return /^\d{8}t\d{6}/.test(end) ? end : end.slice(0, ID_CHARS);
 }
 
 /** Returns the parts of a task id like `RUN.STEP.2-17.1`. `undefined`: the text is no task id. */

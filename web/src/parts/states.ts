@@ -1,3 +1,4 @@
+import type { StepView } from "../api/schema";
 import { isFunction } from "./dynamic";
 
 /** A colour of the tokens: `var(--failed)`, the class `failed` for chips, and `s-failed` for filled shapes. */
@@ -43,6 +44,7 @@ const STATES: Record<string, State> = {
   ...STEP_STATES,
   approval: state("waiting", "needs approval"),
   signal: state("waiting", "needs a signal"),
+  data: state("waiting", "waits for data"),
   suspended: state("waiting", "waits for a call"),
   // These are states of runs.
   queued: state("waiting", "queued"),
@@ -63,10 +65,12 @@ export function stateOf(name: string): State {
 }
 
 /** Returns the name of a step's state. Steps that wait for a person or a signal do not count as running. */
-export function stepState({ kind, state, attempts }: { kind: string; state: string; attempts: number }): string {
-  if (state === "waiting" && attempts > 0 && isFunction({ kind })) return "suspended";
+export function stepState({ program, state, attempts }: Pick<StepView, "program" | "state" | "attempts">): string {
+  if (state === "waiting" && attempts > 0 && isFunction({ program })) return "suspended";
+  // Each look for the data is an attempt. Between two looks, the step is ready.
+  if (state === "ready" && attempts > 0 && program === "external") return "data";
   if (state !== "running") return state;
-  return { approval: "approval", wait_for: "signal" }[kind] ?? state;
+  return program === "approval" ? "approval" : program === "wait_for" ? "signal" : state;
 }
 
 /** Returns whether a step in this state has nothing left to do. */

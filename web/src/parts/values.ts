@@ -17,8 +17,9 @@ export interface StoredFile {
   outline?: { values?: Record<string, unknown>; outlines?: Record<string, unknown>; others?: unknown; length?: number };
 }
 
+/** The result of `JSON.rawJSON` has no prototype, and stands for a number. */
 export const isObject = (value: unknown): value is Record<string, unknown> =>
-  typeof value === "object" && value !== null && !Array.isArray(value);
+  typeof value === "object" && value !== null && !Array.isArray(value) && Object.getPrototypeOf(value) !== null;
 
 export function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {
   if (a.length !== b.length) return false;
@@ -63,10 +64,21 @@ export function numberOf(value: unknown): number | undefined {
   return name === "nan" ? NaN : name === "inf" ? Infinity : name === "-inf" ? -Infinity : undefined;
 }
 
+/** Returns the digits of an integer that a number cannot hold. `undefined`: it is another value. */
+export function digitsOf(value: unknown): string | undefined {
+  const tag = isObject(value) && isObject(value.$python) ? value.$python : undefined;
+  return tag?.type === "int" && /^-?\d+$/.test(String(tag.value)) ? String(tag.value) : undefined;
+}
+
+/** Writes JSON with all digits of its integers. */
+export const toJson = (value: unknown, indent?: number): string =>
+  JSON.stringify(value, (_, it: unknown) => (digitsOf(it) ? JSON.rawJSON(digitsOf(it)!) : it), indent);
+
 /** Replaces dates, tuples and enums of Python by their JSON, as a user would type them. */
 export function withoutTags(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(withoutTags);
-  if (!isObject(value)) return value;
+  if (!isObject(value) || digitsOf(value)) return value;
+  if ("$value" in value && "$types" in value) return withoutTags(value.$value);
   if (isObject(value.$python) && "value" in value.$python) return withoutTags(value.$python.value);
   return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, withoutTags(field)]));
 }

@@ -12,16 +12,17 @@ import { Problem } from "../../parts/Problem";
 import { Time } from "../../parts/Time";
 import { toast } from "../../parts/Toast";
 import { parseTask, workflowOf } from "../../parts/ids";
+import { useAliases } from "./useAliases";
 import "./aliases.css";
 
-/** A move of an alias causes no event. */
-const REFRESH_MS = 5000;
 const PATH = "/v1/aliases/{alias}";
 /** The dialogs show errors themselves. */
 const META = { showsErrors: true };
 
 type Question =
-  { kind: "set" } | { kind: "back"; alias: AliasView; to: AliasVersion } | { kind: "delete"; alias: AliasView };
+  | { kind: "set" }
+  | { kind: "back" | "restore"; alias: AliasView; to: AliasVersion }
+  | { kind: "delete"; alias: AliasView };
 
 interface Props {
   /** The version on the page. */
@@ -33,7 +34,7 @@ interface Props {
 export function Aliases({ artifact, onSelect }: Props): ReactNode {
   const [question, setQuestion] = useState<Question>();
   const mayChange = useCan("author");
-  const { data, error } = api.useQuery("get", "/v1/aliases", {}, { refetchInterval: REFRESH_MS });
+  const { data, error } = useAliases();
   const aliases = data?.filter(
     ({ alias, owner }) => alias.startsWith(`${artifact.name}@`) && owner === (artifact.owner ?? owner),
   );
@@ -56,7 +57,7 @@ export function Aliases({ artifact, onSelect }: Props): ReactNode {
         <Alias key={alias.alias} {...{ alias, artifact, onSelect }} onAsk={mayChange ? setQuestion : undefined} />
       ))}
       {question?.kind === "set" && <SetAlias artifact={artifact} aliases={aliases ?? []} onClose={onClose} />}
-      {question?.kind === "back" && <MoveBack {...question} onClose={onClose} />}
+      {(question?.kind === "back" || question?.kind === "restore") && <MoveBack {...question} onClose={onClose} />}
       {question?.kind === "delete" && <Delete alias={question.alias} onClose={onClose} />}
     </Card>
   );
@@ -65,6 +66,7 @@ export function Aliases({ artifact, onSelect }: Props): ReactNode {
 function Alias({ alias, artifact, onSelect, onAsk }: Props & { alias: AliasView; onAsk?: (it: Question) => void }) {
   const [showsHistory, setShowsHistory] = useState(false);
   const [present, ...earlier] = alias.history;
+  const previous = alias.history[alias.previous ?? -1];
   if (!present) return null;
   const version = (version: AliasVersion) => (
     <div className="version">
@@ -94,8 +96,8 @@ function Alias({ alias, artifact, onSelect, onAsk }: Props & { alias: AliasView;
             History ({earlier.length})
           </Button>
         )}
-        {onAsk && earlier[0] && (
-          <Button look="quiet" onClick={() => onAsk({ kind: "back", alias, to: earlier[0]! })}>
+        {onAsk && previous && (
+          <Button look="quiet" onClick={() => onAsk({ kind: "back", alias, to: previous })}>
             Go back…
           </Button>
         )}
@@ -111,7 +113,7 @@ function Alias({ alias, artifact, onSelect, onAsk }: Props & { alias: AliasView;
             <li key={to.at + to.id}>
               {version(to)}
               {onAsk && to.id !== present.id && (
-                <Button aria-label={`Restore ${to.id}…`} onClick={() => onAsk({ kind: "back", alias, to })}>
+                <Button aria-label={`Restore ${to.id}…`} onClick={() => onAsk({ kind: "restore", alias, to })}>
                   Restore…
                 </Button>
               )}
@@ -140,6 +142,8 @@ function Setter({ by }: { by: string }) {
 function useChange(message: string, onClose: () => void) {
   const queries = useQueryClient();
   const onSuccess = async () => {
+    // The first alias of a version stores its record.
+    void queries.invalidateQueries({ queryKey: ["get", "/v1/artifacts/{name}/{id}/record"] });
     await queries.invalidateQueries({ queryKey: ["get", "/v1/aliases"] });
     toast(message);
     onClose();
@@ -206,11 +210,14 @@ function SetAlias({ artifact: { name, id, owner, digest }, aliases, onClose }: S
   );
 }
 
+/** After a step `back`, the next one leads further into the history. A `restore` is a new move. */
 function MoveBack({
+  kind,
   alias: { alias, owner },
   to,
   onClose,
 }: {
+  kind: "back" | "restore";
   alias: AliasView;
   to: AliasVersion;
   onClose: () => void;
@@ -222,7 +229,10 @@ function MoveBack({
       action="Move the alias back"
       busy={set.isPending}
       onConfirm={() =>
-        set.mutate({ params: { path: { alias }, query: { digest: to.digest } }, body: { id: to.id, owner } })
+        set.mutate({
+          params: { path: { alias }, query: { digest: to.digest, back: kind === "back" } },
+          body: { id: to.id, owner },
+        })
       }
       onClose={onClose}
     >

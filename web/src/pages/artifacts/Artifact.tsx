@@ -14,21 +14,31 @@ import { useUrlValue } from "../../parts/url";
 import { Aliases } from "./Aliases";
 import { ContentView } from "./ContentView";
 import { Lineage } from "./Lineage";
+import { LiveNote } from "./LiveNote";
 import { ProducedBy } from "./ProducedBy";
 import { ReturnedFile } from "./ReturnedFile";
-import { Scores } from "./Scores";
 import { Sources } from "./Sources";
 import { Trend } from "./Trend";
-import { choiceOf, contentUrl, sourceOf, useVersions } from "./versions";
+import { aliasesOf, liveVersion } from "./live";
+import { Record } from "./record/Record";
+import { useAliases } from "./useAliases";
+import { choiceOf, contentUrl, decodeName, sourceOf, useVersions } from "./versions";
 import "./artifacts.css";
 
-/** One artifact: its content, where it comes from, and its versions. */
+/** One artifact: its content, where it comes from, and its versions. It opens on the version that an alias names. */
 export default function Artifact() {
   const { name: encoded = "" } = useParams();
   const name = decodeName(encoded);
   const [chosen, setChosen] = useUrlValue("version");
-  const { data: versions, error } = useVersions(name);
-  const artifact = chosen ? versions?.find(({ id, digest }) => id === chosen || digest === chosen) : versions?.[0];
+  const { data: found, error } = useVersions(name);
+  const { data: all, isLoading } = useAliases();
+  const aliases = aliasesOf(name, all);
+  // Without the aliases, the page would show the newest version for a moment.
+  const versions = isLoading ? undefined : found;
+  const artifact = chosen
+    ? versions?.find(({ id, digest }) => id === chosen || digest === chosen)
+    : versions && (liveVersion(versions, aliases) ?? versions[0]);
+  const select = (version: Pick<ArtifactView, "id" | "digest">): void => setChosen(choiceOf(versions ?? [], version));
   if (versions && !artifact && chosen.startsWith("sha256:")) return <ReturnedFile name={name} digest={chosen} />;
   return (
     <Page
@@ -47,13 +57,14 @@ export default function Artifact() {
       {error && <Problem error={error} />}
       {versions && !artifact && (
         <Empty title={versions.length > 0 ? "This version does not exist any more" : "No artifact has this name"}>
-          {versions.length > 0 && <Link href={`/artifacts/${encoded}`}>Show the newest version</Link>}
+          {versions.length > 0 && <Link href={`/artifacts/${encoded}`}>Show the other versions</Link>}
         </Empty>
       )}
+      {versions && artifact && <LiveNote {...{ artifact, versions, aliases }} onSelect={select} />}
       {versions && artifact && (
         <div className="columns">
           <div className="stack">
-            <Scores artifact={artifact} />
+            <Record artifact={artifact} />
             <Card title="Content">
               <ContentView source={sourceOf(artifact)} />
             </Card>
@@ -65,18 +76,13 @@ export default function Artifact() {
               <Lineage artifact={artifact} />
               <Sources artifact={artifact} />
             </Card>
-            <Aliases artifact={artifact} onSelect={(version) => setChosen(choiceOf(versions, version))} />
+            <Aliases artifact={artifact} onSelect={select} />
             <Versions versions={versions} selected={artifact} onSelect={setChosen} />
           </div>
         </div>
       )}
     </Page>
   );
-}
-
-/** The router has decoded a part of the name, so a percent sign can be left. */
-function decodeName(encoded: string): string {
-  return encoded.replace(/%(2[346BC]|3[ABDF]|40)/g, (escape) => decodeURIComponent(escape));
 }
 
 function Origin({ artifact }: { artifact: ArtifactView }) {

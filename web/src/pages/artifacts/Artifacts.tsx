@@ -1,20 +1,25 @@
 import { Link } from "wouter";
 import { api, pages } from "../../api/client";
-import type { ArtifactView } from "../../api/schema";
+import type { AliasView, ArtifactView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Empty } from "../../parts/Empty";
 import { FileName } from "../../parts/FileName";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
+import { SearchField } from "../../parts/SearchField";
 import { type Column, Table, listOf } from "../../parts/Table";
 import { Time } from "../../parts/Time";
 import { formatBytes, formatCount } from "../../parts/amounts";
 import { useUrlValue } from "../../parts/url";
 import { workflowOf } from "../../parts/ids";
+import { aliasesOf } from "./live";
+import { useAliases } from "./useAliases";
 
 interface Group {
   newest: ArtifactView;
   count: number;
+  /** Like `model@champion`. */
+  aliases: string[];
 }
 
 const COLUMNS: Column<Group>[] = [
@@ -27,6 +32,10 @@ const COLUMNS: Column<Group>[] = [
         </b>
       </Link>
     ),
+  },
+  {
+    head: "Aliases",
+    cell: ({ aliases }) => aliases.map((alias) => alias.slice(alias.indexOf("@"))).join(", "),
   },
   {
     head: "Versions",
@@ -48,27 +57,32 @@ export default function Artifacts() {
   const [search, setSearch] = useUrlValue("search");
   const query = api.useInfiniteQuery("get", "/v1/artifacts", { params: { query: { limit: 500 } } }, pages);
   const { rows, onEnd } = listOf(query);
-  const groups = rows && groupByName(rows).filter(({ newest }) => newest.name.includes(search.trim()));
+  const aliases = useAliases();
+  const groups =
+    rows &&
+    groupByName(rows, aliases.data).filter(({ newest, aliases }) =>
+      [newest.name, ...aliases].some((it) => it.includes(search.trim())),
+    );
+  const columns = COLUMNS.filter(({ head }) => head !== "Aliases" || aliases.data?.length);
   return (
     <Page
       title="Artifacts"
       actions={
-        <input
-          type="search"
+        <SearchField
+          label="Find an artifact or an alias"
           className="search short"
-          placeholder="Find an artifact"
-          aria-label="Find an artifact"
           value={search}
-          onChange={(event) => setSearch(event.target.value)}
+          onChange={setSearch}
         />
       }
     >
       {query.error && <Problem error={query.error} />}
+      {!query.error && aliases.error && <Problem error={aliases.error} />}
       {groups && (
         <Card>
           <Table
             label="Artifacts"
-            columns={COLUMNS}
+            columns={columns}
             rows={groups}
             rowKey={({ newest }) => newest.name}
             rowHeight={44}
@@ -81,14 +95,17 @@ export default function Artifacts() {
   );
 }
 
-function groupByName(artifacts: ArtifactView[]): Group[] {
-  const groups = new Map<string, Group>();
+function groupByName(artifacts: ArtifactView[], aliases?: AliasView[]): Group[] {
+  const groups = new Map<string, Omit<Group, "aliases">>();
   for (const artifact of artifacts) {
     const group = groups.get(artifact.name);
     const isNewest = !group || artifact.created_at > group.newest.created_at;
     groups.set(artifact.name, { newest: isNewest ? artifact : group.newest, count: (group?.count ?? 0) + 1 });
   }
-  return [...groups.values()];
+  return [...groups].map(([name, group]) => ({
+    ...group,
+    aliases: [...new Set(aliasesOf(name, aliases).map(({ alias }) => alias))],
+  }));
 }
 
 function NothingFound({ hasAny }: { hasAny: boolean }) {

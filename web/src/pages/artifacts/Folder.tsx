@@ -1,9 +1,10 @@
 import { useMutation } from "@tanstack/react-query";
 import { type ReactNode, useState } from "react";
 import { Button } from "../../parts/Button";
+import { SearchField } from "../../parts/SearchField";
 import { formatBytes, formatCount, formatPlural } from "../../parts/amounts";
+import type { Listing } from "../../parts/diff/tar";
 import { save } from "../../parts/save";
-import type { Listing } from "./listFolder";
 import { type Source, readerOf } from "./source";
 
 /** The browser keeps a file of a folder in its memory while it saves the file. */
@@ -51,16 +52,7 @@ export function Folder({ source, listing: { files, isCut }, children }: Props): 
           {formatPlural(files.length, "file")}
           {isCut && ". Download the folder to get all."}
         </span>
-        {files.length > MAX_SHOWN && (
-          <input
-            type="search"
-            className="search"
-            placeholder="Find a file"
-            aria-label="Find a file"
-            value={search}
-            onChange={(event) => setSearch(event.target.value)}
-          />
-        )}
+        {files.length > MAX_SHOWN && <SearchField label="Find a file" value={search} onChange={setSearch} />}
       </div>
       <ul className="files" aria-label={`Files of ${source.name}`}>
         {found.slice(0, MAX_SHOWN).map((file) => (

@@ -1,8 +1,10 @@
+import { indented } from "../../api/numbers";
 import { queryOptions } from "@tanstack/react-query";
+import type { Listing } from "../../parts/diff/tar";
 import { isNotebook } from "../../parts/notebook/file";
 import { type Beginning, decodeText, decompress } from "./decodeText";
 import { type Table, findHeader } from "./findHeader";
-import { type Listing, listFolder } from "./listFolder";
+import { listFolder } from "./listFolder";
 import { parseTable } from "./parseTable";
 import { type Bytes, type Source, hasMark, readerOf } from "./source";
 
@@ -67,9 +69,8 @@ export async function parseText(name: string, file: Beginning): Promise<Content>
   let { text } = decoded;
   try {
     const value: unknown = JSON.parse(text);
-    if (typeof value === "number") return { kind: "number", value };
-    // JavaScript would change long numbers.
-    if (!/(?<![.\d])\d{16}/.test(text)) text = JSON.stringify(value, null, 2);
+    if (typeof value === "number" && String(value) === text.trim()) return { kind: "number", value };
+    text = indented(text);
   } catch {
     const rows = isNamed || !name.includes(".") ? parseTable(text, { isCut, isNamed }) : undefined;
     if (rows) {

@@ -11,11 +11,11 @@ const file = (digest: string) => ({ result: { $artifact: { digest: `sha256:${dig
 function producerOfPromoted(expression: string, ...before: Sample[]) {
   const all: Sample[] = [
     ...before,
-    { name: "store_version", flavour: "store", inputs: { result: input(expression) } },
+    { name: "store_version", program: "store", inputs: { result: input(expression) } },
     { name: "promote", builtin: "promote", inputs: { of: input("store_version.result") } },
   ];
   const nodes = all.map(({ builtin, ...step }) => ({ kind: { step: { ...step, kind: builtin ? { builtin } : {} } } }));
-  const steps = all.map((step) => ({ ...step, kind: step.builtin }));
+  const steps = all.map((step) => ({ program: step.builtin, ...step }));
   return producerOf({ nodes } as Definition, { steps } as RunDetail, { step: "promote", task: "" } as ArtifactView);
 }
 
@@ -47,7 +47,7 @@ test.each([
   const steps = [
     { name: "fit", outputs: file("a") },
     { name: "tune", state, outputs: file("b") },
-    { name: "chosen", flavour: "choice", inputs, outputs },
+    { name: "chosen", program: "choice", inputs, outputs },
   ];
   expect(producerOfPromoted("chosen.result", ...steps).step).toBe(step);
 });

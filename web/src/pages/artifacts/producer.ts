@@ -1,4 +1,4 @@
-import type { ArtifactView, Definition, RunDetail, Step } from "../../api/schema";
+import type { ArtifactView, Definition, Program, RunDetail, Step } from "../../api/schema";
 import { parseTask } from "../../parts/ids";
 import { bestTrialOf, sourceOf } from "../loop/best";
 import { stepNamed } from "../step/place";
@@ -12,8 +12,8 @@ export interface Producer {
 
 type RunStep = RunDetail["steps"][number];
 
-/** The kinds of steps that the Python SDK adds to pass a value on. */
-const PASSING = ["store", "choice", "return"];
+/** The steps that the Python SDK adds to pass a value on. */
+const PASSING: (Program | undefined)[] = ["store", "choice", "return"];
 
 /** Returns the step that has written a version. It follows the inputs of steps that only pass a file on, like `promote`. */
 export function producerOf(definition: Definition, run: RunDetail, { step, task }: ArtifactView): Producer {
@@ -36,14 +36,15 @@ export function producerOf(definition: Definition, run: RunDetail, { step, task 
 
 /** Returns the step whose result a step passes on. `undefined`: it makes its own result, or the source is not known. */
 function passedFrom(step: Step, { steps }: RunDetail): RunStep | undefined {
-  if (!PASSING.includes(step.flavour ?? "")) return steps.find(({ name }) => name === sourceOf(step));
+  const own = steps.find(({ name }) => name === step.name);
+  if (!PASSING.includes(own?.program)) return steps.find(({ name }) => name === sourceOf(step));
   const { result = "", otherwise } = step.inputs ?? {};
   const names = [...namesIn(result), ...namesIn(otherwise ?? "")];
   const sources = steps.filter(({ name, state }) => names.includes(name) && state !== "skipped");
   // Of several parts, such as a scaler and a model, the last one is the most likely result of the training.
   if (otherwise === undefined || sources.length < 2) return sources.at(-1);
   // The steps of both alternatives have run. The files show which one was chosen.
-  const chosen = digestsOf(steps.find(({ name }) => name === step.name));
+  const chosen = digestsOf(own);
   return chosen.length > 0 ? sources.find((source) => chosen.every((it) => digestsOf(source).includes(it))) : undefined;
 }
 

@@ -30,3 +30,8 @@ export const sourceOf = (artifact: ArtifactView): Source => {
 /** Returns what selects a version in the address: its id, or its digest if another owner uses the same id. */
 export const choiceOf = (versions: ArtifactView[], { id, digest }: Pick<ArtifactView, "id" | "digest">) =>
   versions.filter((version) => version.id === id).length > 1 ? digest : id;
+
+/** The router has decoded a part of the name, so a percent sign can be left. */
+export function decodeName(encoded: string): string {
+  return encoded.replace(/%(2[346BC]|3[ABDF]|40)/g, (escape) => decodeURIComponent(escape));
+}

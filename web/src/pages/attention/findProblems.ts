@@ -10,7 +10,7 @@ const ENDED = ["succeeded", "failed"];
 export interface Attention {
   approvals: ApprovalView[];
   /** The newest run of each workflow whose last result is a failure. */
-  failed: { id: string; workflow: string; finished_at?: string | null }[];
+  failed: { id: string; workflow: string; time?: string | null; finished_at?: string | null }[];
   stuck: RunSummary[];
   /** Active runs that have missed their deadline. */
   late: RunSummary[];

@@ -5,9 +5,11 @@ import type { ApprovalView, NodeView, PoolView, RunSummary, WorkflowView } from 
 import { useCan } from "../../api/session";
 import { Button } from "../../parts/Button";
 import { Explanation, Prose } from "../../parts/Prose";
+import { ForTime } from "../../parts/RunTime";
 import { StateChip } from "../../parts/StateChip";
 import { toast } from "../../parts/Toast";
 import { Time } from "../../parts/Time";
+import { namedTimeOf } from "../../parts/zoned";
 import { placeOf } from "../cluster/place";
 import { Release } from "../pools/Release";
 import { stateOfPool } from "../pools/state";
@@ -17,6 +19,8 @@ import { type Attention, refreshAttention } from "./findProblems";
 interface ItemProps {
   state: string;
   title: ReactNode;
+  /** The time of a run, in the zone of its schedule. */
+  time?: string | null;
   /** When it began, and for whom. */
   when: ReactNode;
   /** The cause, in one sentence. */
@@ -24,12 +28,13 @@ interface ItemProps {
   actions?: ReactNode;
 }
 
-function Item({ state, title, when, children, actions }: ItemProps) {
+function Item({ state, title, time, when, children, actions }: ItemProps) {
   return (
     <li>
       <StateChip state={state} />
       <div className="cause">
-        <b>{title}</b> <span className="muted">{when}</span>
+        <b>{title}</b>
+        <ForTime time={time} /> <span className="muted">{when}</span>
         {children}
       </div>
       <div className="buttons">{actions}</div>
@@ -39,10 +44,12 @@ function Item({ state, title, when, children, actions }: ItemProps) {
 
 export function ApprovalItem({ approval }: { approval: ApprovalView }) {
   const { run, step, workflow, message, since, until } = approval;
+  const { data } = api.useQuery("get", "/v1/runs/{run}", { params: { path: { run } } });
   return (
     <Item
       state="approval"
       title={<Link href={`/runs/${run}?step=${step}`}>{workflow}</Link>}
+      time={data && namedTimeOf(data)}
       when={
         <>
           asked <Time at={since} />
@@ -60,7 +67,7 @@ export function ApprovalItem({ approval }: { approval: ApprovalView }) {
   );
 }
 
-export function FailedItem({ run: { id, workflow, finished_at } }: { run: Attention["failed"][number] }) {
+export function FailedItem({ run: { id, workflow, time, finished_at } }: { run: Attention["failed"][number] }) {
   const { data } = api.useQuery("get", "/v1/runs/{run}", { params: { path: { run: id } } });
   const [cause, ...details] = data?.error?.split("\n") ?? [];
   const last = details.findLast((line) => line.trim() !== "");
@@ -68,6 +75,7 @@ export function FailedItem({ run: { id, workflow, finished_at } }: { run: Attent
     <Item
       state="failed"
       title={<Link href={`/runs/${id}`}>{workflow}</Link>}
+      time={time}
       when={finished_at && <Time at={finished_at} />}
       actions={<Retry run={id} workflow={workflow} />}
     >
@@ -78,11 +86,12 @@ export function FailedItem({ run: { id, workflow, finished_at } }: { run: Attent
   );
 }
 
-export function StuckItem({ run: { id, workflow, started_at } }: { run: RunSummary }) {
+export function StuckItem({ run: { id, workflow, time, started_at } }: { run: RunSummary }) {
   return (
     <Item
       state="stuck"
       title={<Link href={`/runs/${id}`}>{workflow}</Link>}
+      time={time}
       when={
         started_at && (
           <>
@@ -98,13 +107,14 @@ export function StuckItem({ run: { id, workflow, started_at } }: { run: RunSumma
   );
 }
 
-export function LateItem({ run: { id, workflow, state, paused, due_at } }: { run: RunSummary }) {
+export function LateItem({ run: { id, workflow, time, state, paused, due_at } }: { run: RunSummary }) {
   const mayResume = useCan("author");
   const resume = api.useMutation("post", "/v1/runs/{run}/resume", { onSuccess: refreshAttention });
   return (
     <Item
       state={state}
       title={<Link href={`/runs/${id}`}>{workflow}</Link>}
+      time={time}
       when={
         due_at && (
           <>

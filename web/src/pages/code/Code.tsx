@@ -1,12 +1,12 @@
 import type { ReactNode } from "react";
 import { useQuery } from "@tanstack/react-query";
-import { Link, useParams } from "wouter";
+import { useParams } from "wouter";
 import { useRun } from "../../api/run";
 import { Card } from "../../parts/Card";
 import { Folded } from "../../parts/Folded";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
-import { formatShort } from "../../parts/Time";
+import { RunCrumbs } from "../../parts/RunCrumbs";
 import { formatBytes } from "../../parts/amounts";
 import { readBundle } from "../../parts/diff/bundle";
 import { describeDefinition } from "../../parts/diff/definition";
@@ -14,6 +14,7 @@ import { isInternalFile, runsInPlace } from "../../parts/internals";
 import { useUrlValue } from "../../parts/url";
 import { stepNamed } from "../step/place";
 import { FileView } from "./FileView";
+import { Paths } from "./Paths";
 import "./code.css";
 
 const DEFINITION = "(definition)";
@@ -31,35 +32,17 @@ export default function Code(): ReactNode {
     staleTime: "static",
   });
   const all = [...(files.data?.keys() ?? [])].sort();
-  const [paths, internal] = [all.filter((it) => !isInternalFile(it)), all.filter(isInternalFile)];
+  const paths = all.filter((it) => !isInternalFile(it));
   // The step names its own file, or the module of its function.
   const program = JSON.stringify(definition && (stepNamed(definition, step) ?? definition.nodes)) ?? "";
   const own = paths.find((path) => program.includes(path) || program.includes(`${path.replace(/\.py$/, "")}:`));
   const path = [...all, DEFINITION].includes(chosen) ? chosen : (own ?? paths[0] ?? DEFINITION);
   const bytes = files.data?.get(path);
-  const list = (shown: string[]) => (
-    <ul className="paths">
-      {shown.map((it) => (
-        <li key={it}>
-          <button type="button" aria-current={it === path || undefined} onClick={() => setChosen(it)}>
-            {it}
-          </button>
-        </li>
-      ))}
-    </ul>
-  );
   return (
     <Page
       title="Code"
       className="code"
-      crumbs={
-        run && (
-          <>
-            <Link href="/workflows">Workflows</Link> / {run.workflow} /{" "}
-            <Link href={`/runs/${id}`}>run of {formatShort(run.created_at)}</Link>
-          </>
-        )
-      }
+      crumbs={run && <RunCrumbs run={run} href={`/runs/${id}`} />}
       info={typeof run?.version === "number" && <span className="soft">version {run.version} of the workflow</span>}
     >
       {error && <Problem error={error} />}
@@ -71,16 +54,13 @@ export default function Code(): ReactNode {
       )}
       {definition && files.isFetched && (
         <div className="columns">
-          <Card title="Files">
-            {list([...paths, DEFINITION])}
-            {internal.length > 0 && <Folded>{list(internal)}</Folded>}
-          </Card>
+          <Paths paths={[...all, DEFINITION]} open={path} onOpen={setChosen} />
           <Card
             title={bytes ? path : "Definition"}
             actions={bytes && <span className="muted">{formatBytes(bytes.length)}</span>}
           >
             {bytes ? (
-              <FileView key={path} run={id} path={path} bytes={bytes} />
+              <FileView key={path} source={id} path={path} bytes={bytes} />
             ) : (
               <>
                 <pre className="file" tabIndex={0}>

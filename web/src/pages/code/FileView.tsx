@@ -6,12 +6,12 @@ const Notebook = lazy(() => import("../../parts/notebook/Notebook"));
 /** The page shows at most this much of a text. */
 const MAX_BYTES = 500_000;
 
-/** A file of the code of a run. */
-export function FileView({ run, path, bytes }: { run: string; path: string; bytes: Uint8Array }): ReactNode {
+/** A file of the code of a run or a version. `source` tells files with the same path apart. */
+export function FileView({ source, path, bytes }: { source: string; path: string; bytes: Uint8Array }): ReactNode {
   if (isNotebook(path))
     return (
       <Suspense fallback={<p className="content muted">Reading…</p>}>
-        <Notebook id={`${run} ${path}`} bytes={bytes.length} read={() => Promise.resolve(bytes.slice())} />
+        <Notebook id={`${source} ${path}`} bytes={bytes.length} read={() => Promise.resolve(bytes.slice())} />
       </Suspense>
     );
   const text = new TextDecoder().decode(bytes.subarray(0, MAX_BYTES));

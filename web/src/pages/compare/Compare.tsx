@@ -9,6 +9,7 @@ import { formatShort } from "../../parts/Time";
 import { shortId } from "../../parts/ids";
 import { stateOf } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
+import { formatZoned } from "../../parts/zoned";
 import { useFigures } from "../runs/useFigures";
 import { Differences } from "./Differences";
 import { Numbers } from "./Numbers";
@@ -120,9 +121,9 @@ function AddRun({ runs, onAdd }: { runs: RunSummary[]; onAdd: (id: string) => vo
   return (
     <select className="field" aria-label="Add a run" value="" onChange={(event) => onAdd(event.target.value)}>
       <option value="">Add a run…</option>
-      {runs.map(({ id, created_at, state }) => (
+      {runs.map(({ id, created_at, time, state }) => (
         <option key={id} value={id}>
-          {formatShort(created_at)}, {stateOf(state).label}, {shortId(id)}
+          {time ? formatZoned(time) : formatShort(created_at)}, {stateOf(state).label}, {shortId(id)}
         </option>
       ))}
     </select>

@@ -3,6 +3,7 @@ import { useDefinition } from "../../api/definition";
 import type { RunDetail } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Problem } from "../../parts/Problem";
+import { Select } from "../../parts/Select";
 import { CodeDiff } from "../../parts/diff/CodeDiff";
 import { useUrlValue } from "../../parts/url";
 
@@ -26,13 +27,7 @@ export function RunCode({ runs, names }: Props): ReactNode {
     runs.length === 2 ? (
       <b>{names[runs.indexOf(run)]}</b>
     ) : (
-      <select className="field" aria-label={label} value={run.id} onChange={(event) => onChange(event.target.value)}>
-        {runs.map(({ id }, i) => (
-          <option key={id} value={id}>
-            {names[i]}
-          </option>
-        ))}
-      </select>
+      <Select label={label} options={runs.map(({ id }, i) => [id, names[i]])} value={run.id} onChange={onChange} />
     );
   const pair = (
     <span className="pair soft">

@@ -50,7 +50,7 @@ function OfStep({ runs, names, step, title }: Props & { step: string; title: str
         "get",
         "/v1/runs/{run}/definition",
         { params: { path: { run: id } } },
-        { staleTime: "static", enabled: steps.some(({ kind }) => kind === "best_trial") },
+        { staleTime: "static", enabled: steps.some(({ program }) => program === "best_trial") },
       ),
     ),
   });

@@ -1,13 +1,14 @@
 import { formatShort } from "../../parts/Time";
 import { shortId } from "../../parts/ids";
 import { formatReadable } from "../../parts/values";
+import { formatZoned, namedTimeOf } from "../../parts/zoned";
 import { type Experiment, fieldsOf } from "../runs/fields";
 import { ownFlags } from "../runs/flags";
 
 const MAX_SETTINGS = 3;
 const MAX_VALUE_CHARS = 24;
 
-/** Names runs by the settings that differ, or else by their time. Runs with the same name also get their short ids. */
+/** Names runs by their named time and the settings that differ, or else by their start. Runs with the same name also get their short ids. */
 export function namesOf(runs: Experiment[]): string[] {
   const different = fieldsOf(runs)
     .filter(({ group }) => group === "Parameters")
@@ -22,14 +23,12 @@ export function namesOf(runs: Experiment[]): string[] {
   const settings = (hasFlags && countBy(flags) === countBy(different) ? flags : different).slice(0, MAX_SETTINGS);
   const names = runs.map((run) => {
     const own = settings.filter(({ valueOf }) => valueOf(run) !== undefined);
-    return (
-      own
-        .map(
-          ({ title, valueOf }) =>
-            (title === "command" && ownFlags(valueOf(run), runs.map(valueOf))) || `${title}=${shorten(valueOf(run))}`,
-        )
-        .join(" ") || formatShort(run.created_at)
+    const words = own.map(
+      ({ title, valueOf }) =>
+        (title === "command" && ownFlags(valueOf(run), runs.map(valueOf))) || `${title}=${shorten(valueOf(run))}`,
     );
+    const time = namedTimeOf(run);
+    return [...(time ? [formatZoned(time)] : []), ...words].join(" ") || formatShort(run.created_at);
   });
   const isShared = (name: string) => names.indexOf(name) !== names.lastIndexOf(name);
   return names.map((name, i) => (isShared(name) ? `${name} (${shortId(runs[i]!.id)})` : name));

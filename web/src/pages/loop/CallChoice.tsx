@@ -1,5 +1,5 @@
 import type { ReactNode } from "react";
-import { api } from "../../api/client";
+import { useIterations } from "../../api/iterations";
 import { Button } from "../../parts/Button";
 import { before } from "../step/place";
 
@@ -12,9 +12,7 @@ interface Props {
 
 /** Chooses one call of a `map` or a search, if a dynamic function has made several. */
 export function CallChoice({ run, step, call, onChange }: Props): ReactNode {
-  const { data } = api.useQuery("get", "/v1/runs/{run}/steps/{step}/iterations", {
-    params: { path: { run, step }, query: { after: before(`${call + 1}-0`), limit: 1 } },
-  });
+  const { data } = useIterations(run, step, { after: before(`${call + 1}-0`), limit: 1 });
   const next = data?.items[0]?.iteration.split("-")[0];
   return (
     <>

@@ -6,6 +6,7 @@ import { Card } from "../../parts/Card";
 import { Empty } from "../../parts/Empty";
 import { Filter } from "../../parts/Filter";
 import { Problem } from "../../parts/Problem";
+import { StateChip } from "../../parts/StateChip";
 import { type Column, Table, listOf } from "../../parts/Table";
 import { Duration } from "../../parts/Time";
 import { formatPlural, formatNumber } from "../../parts/amounts";
@@ -13,7 +14,6 @@ import { celName } from "../../parts/cel";
 import type { Variable } from "../../parts/completion";
 import { formatItems } from "../step/place";
 import { RetryMany } from "./RetryMany";
-import { TrialChip } from "./TrialChip";
 import { hasEnded, statusOf } from "./trials";
 
 const MAX_OUTPUTS = 2;
@@ -68,7 +68,7 @@ export function Found({ ref, run, step, within, progress: { variables, numbers }
         </button>
       ),
     },
-    { head: "State", width: "clamp(122px, 12vw, 140px)", cell: (row) => <TrialChip status={statusOf(row, isOver)} /> },
+    { head: "State", width: "clamp(122px, 12vw, 140px)", cell: (row) => <StateChip state={statusOf(row, isOver)} /> },
     ...numbers.slice(0, MAX_OUTPUTS).map((name) => ({
       head: name,
       width: "100px",

@@ -1,5 +1,6 @@
 import { useCallback, useEffect, useMemo, useState } from "react";
 import { api } from "../../api/client";
+import { useIterations } from "../../api/iterations";
 import type { LoopVariable, NodeKindForEach } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Problem } from "../../parts/Problem";
@@ -109,12 +110,7 @@ function Iteration({ run, step, iteration, state, items }: IterationProps) {
     const timer = setTimeout(() => setSettled(true), SETTLE_MS);
     return () => clearTimeout(timer);
   }, []);
-  const { data } = api.useQuery(
-    "get",
-    "/v1/runs/{run}/steps/{step}/iterations",
-    { params: { path: { run, step }, query: { after: before(iteration), limit: 1 } } },
-    { enabled: isSettled && !items },
-  );
+  const { data } = useIterations(run, step, { after: before(iteration), limit: 1 }, isSettled && !items);
   const found = data?.items.find((item) => item.iteration === iteration);
   return (
     <>

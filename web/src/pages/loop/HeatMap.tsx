@@ -5,6 +5,7 @@ import type { Axis, Matrix, StepProgress } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { formatValue } from "../../parts/Json";
 import { Problem } from "../../parts/Problem";
+import { Select } from "../../parts/Select";
 import { formatNumber } from "../../parts/amounts";
 import { celName, whereItems } from "../../parts/cel";
 import { useUrlValue } from "../../parts/url";
@@ -21,6 +22,7 @@ const CHAR_PX = 7;
 const SHADES = 24;
 const FAILURES = "failures";
 const NAMES: Record<string, string> = { seconds: "duration in s", [FAILURES]: "share of failures" };
+const optionOf = (name: string): [string, string] => [name, NAMES[name] ?? name];
 
 interface Props {
   run: string;
@@ -58,16 +60,16 @@ export function HeatMap({ run, step, within, progress: { variables, numbers, dur
       className="heat"
       actions={
         <>
-          <Menu label="Value" names={values} chosen={chosen} onChoose={setValue} /> by
-          <Menu label="Horizontal axis" names={names} chosen={chosenX} onChoose={setX} />
+          <Select label="Value" options={values.map(optionOf)} value={chosen} onChange={setValue} /> by
+          <Select label="Horizontal axis" options={names.map(optionOf)} value={chosenX} onChange={setX} />
           {names.length > 1 && (
             <>
               and{" "}
-              <Menu
+              <Select
                 label="Vertical axis"
-                names={names.filter((name) => name !== chosenX)}
-                chosen={chosenY}
-                onChoose={setY}
+                options={names.filter((name) => name !== chosenX).map(optionOf)}
+                value={chosenY}
+                onChange={setY}
               />
             </>
           )}
@@ -79,25 +81,6 @@ export function HeatMap({ run, step, within, progress: { variables, numbers, dur
         {data && <Map matrix={data} value={chosen} onShow={onShow} />}
       </div>
     </Card>
-  );
-}
-
-interface MenuProps {
-  label: string;
-  names: string[];
-  chosen: string;
-  onChoose: (name: string) => void;
-}
-
-function Menu({ label, names, chosen, onChoose }: MenuProps) {
-  return (
-    <select className="field" aria-label={label} value={chosen} onChange={(event) => onChoose(event.target.value)}>
-      {names.map((name) => (
-        <option key={name} value={name}>
-          {NAMES[name] ?? name}
-        </option>
-      ))}
-    </select>
   );
 }
 

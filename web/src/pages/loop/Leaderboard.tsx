@@ -4,11 +4,11 @@ import { Button } from "../../parts/Button";
 import { Card } from "../../parts/Card";
 import { FileName } from "../../parts/FileName";
 import { formatValue } from "../../parts/Json";
+import { StateChip } from "../../parts/StateChip";
 import { type Column, Table } from "../../parts/Table";
 import { formatCount, formatDigits } from "../../parts/amounts";
 import type { Linked } from "../../parts/plot/Drawing";
 import type { Look } from "../../parts/plot/lines";
-import { TrialChip } from "./TrialChip";
 import { formatSample } from "./dimensions";
 import type { Trial } from "./trials";
 
@@ -63,7 +63,7 @@ export function Leaderboard({
         </button>
       ),
     },
-    { head: "State", width: "clamp(146px, 12vw, 158px)", cell: ({ status }) => <TrialChip status={status} /> },
+    { head: "State", width: "clamp(146px, 12vw, 158px)", cell: ({ status }) => <StateChip state={status} /> },
     {
       head: `${metric} ${maximize ? "↑" : "↓"}`,
       className: "num cut",

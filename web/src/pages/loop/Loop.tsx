@@ -8,7 +8,7 @@ import { Empty } from "../../parts/Empty";
 import { Loading } from "../../parts/Loading";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
-import { formatShort } from "../../parts/Time";
+import { RunCrumbs } from "../../parts/RunCrumbs";
 import { formatCount, formatPlural } from "../../parts/amounts";
 import { isCalls } from "../../parts/dynamic";
 import { stateOf } from "../../parts/states";
@@ -96,12 +96,7 @@ export default function Loop() {
     <Page
       title={step.title}
       className="loop"
-      crumbs={
-        <>
-          <Link href="/workflows">Workflows</Link> / {run.workflow} /{" "}
-          <Link href={`/runs/${id}?step=${name}`}>run of {formatShort(run.created_at)}</Link>
-        </>
-      }
+      crumbs={<RunCrumbs run={run} href={`/runs/${id}?step=${name}`} />}
       info={
         <span className="soft">
           {formatPlural(progress.data.iterations.total, search ? "trial" : over ? "iteration" : "call")}

@@ -1,10 +1,11 @@
 import { useQuery } from "@tanstack/react-query";
 import { type ReactNode, useMemo } from "react";
-import { api } from "../../api/client";
+import { useIterations } from "../../api/iterations";
 import type { RunDetail } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Loading } from "../../parts/Loading";
 import { Problem } from "../../parts/Problem";
+import { Select } from "../../parts/Select";
 import { CurveChart } from "../../parts/plot/CurveChart";
 import { LineLegend, useLogScale } from "../../parts/plot/Curves";
 import type { Linked } from "../../parts/plot/Drawing";
@@ -61,18 +62,7 @@ export function CurvesCard({
       className="chart-card"
       actions={
         <>
-          <select
-            className="field"
-            aria-label="Metric"
-            value={name}
-            onChange={(event) => setChosen(event.target.value)}
-          >
-            {names.map((name) => (
-              <option key={name} value={name}>
-                {name}
-              </option>
-            ))}
-          </select>
+          <Select label="Metric" options={names} value={name} onChange={setChosen} />
           {!isPoints && logSwitch}
         </>
       }
@@ -109,13 +99,8 @@ interface Props {
 export default function LoopCurves({ run, step, within, where, onOpen }: Props): ReactNode {
   const { data: first } = useQuery(curvesOf(run.id, { step, limit: 1 }, !run.finished_at));
   const [metric] = sortMetrics(first?.names ?? []);
-  const { data } = api.useQuery(
-    "get",
-    "/v1/runs/{run}/steps/{step}/iterations",
-    // `after` keeps this query apart from the paged one of `Found`, which caches another shape.
-    { params: { path: { run: run.id, step }, query: { where, within, after: "", limit: MAX_CURVES } } },
-    { enabled: metric !== undefined },
-  );
+  // `after` keeps this query apart from the paged one of `Found`, which caches another shape.
+  const { data } = useIterations(run.id, step, { where, within, after: "", limit: MAX_CURVES }, metric !== undefined);
   const isFew = (data?.items.length ?? 0) <= CLEAR_COLORS;
   const looks = useMemo(
     () =>

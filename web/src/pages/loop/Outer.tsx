@@ -1,4 +1,5 @@
 import { api, client } from "../../api/client";
+import { useIterations } from "../../api/iterations";
 import { formatValue } from "../../parts/Json";
 import { whereItems } from "../../parts/cel";
 import { before } from "../step/place";
@@ -15,12 +16,7 @@ interface Props {
 
 /** Returns the variables of an iteration of the outer loops, with those of its first inner iteration. */
 export function useOuterItems(run: string, step: string, within: string): Items | undefined {
-  const { data } = api.useQuery(
-    "get",
-    "/v1/runs/{run}/steps/{step}/iterations",
-    { params: { path: { run, step }, query: { after: before(`${within}-0`), limit: 1 } } },
-    { enabled: within !== "" },
-  );
+  const { data } = useIterations(run, step, { after: before(`${within}-0`), limit: 1 }, within !== "");
   return within ? data?.items[0]?.items : undefined;
 }
 

@@ -1,6 +1,7 @@
 import { useState } from "react";
 import { api } from "../../api/client";
 import { useDefinition } from "../../api/definition";
+import { useIterations } from "../../api/iterations";
 import type { RunDetail } from "../../api/schema";
 import { useCan } from "../../api/session";
 import { Button } from "../../parts/Button";
@@ -30,17 +31,8 @@ export function RetryMany({ run, step, where, within, look }: Props) {
   const mayRetry = useCan("author") && canRetry(run);
   // In nested loops, the server selects iterations of the outermost loop only.
   const isPossible = mayRetry && scope !== undefined && !(scope.isNested && where);
-  const { data } = api.useQuery(
-    "get",
-    "/v1/runs/{run}/steps/{step}/iterations",
-    {
-      params: {
-        path,
-        query: { where: where ? `(${where}) && ${UNSUCCESSFUL}` : UNSUCCESSFUL, within, count: true, limit: 1 },
-      },
-    },
-    { enabled: isPossible },
-  );
+  const retried = where ? `(${where}) && ${UNSUCCESSFUL}` : UNSUCCESSFUL;
+  const { data } = useIterations(run.id, step, { where: retried, within, count: true, limit: 1 }, isPossible);
   const retry = api.useMutation("post", "/v1/runs/{run}/retry", { onSuccess: () => setOpen(false) });
   if (!isPossible || !data || data.count === 0) return null;
 

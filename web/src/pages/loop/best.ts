@@ -11,7 +11,7 @@ export function bestTrialOf({ nodes }: Definition, run: RunDetail, trials: strin
   const choosers = nodes.flatMap(({ kind }) =>
     "step" in kind && sourceOf(kind.step) === trials ? kind.step.name : [],
   );
-  const best = run.steps.find(({ name, kind }) => kind === "best_trial" && choosers.includes(name));
+  const best = run.steps.find(({ name, program }) => program === "best_trial" && choosers.includes(name));
   // In a loop, the number lacks the position of the outer iteration.
   const trial = best && !best.iterations && !best.round ? best.outputs.trial : undefined;
   return typeof trial === "number" ? String(trial) : undefined;

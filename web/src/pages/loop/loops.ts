@@ -9,11 +9,7 @@ const PLACEHOLDERS = /<n>|<id>|<path>|…/;
 /** Returns the loops around a step, from the outermost one. */
 export function loopsAround({ nodes }: Definition, step: string): Node[] {
   const loops: Node[] = [];
-  for (
-    let node = stepNode(nodes, step);
-    node;
-    node = typeof node.parent === "number" ? nodes[node.parent] : undefined
-  ) {
+  for (let node = stepNode(nodes, step); node; node = nodes[node.parent ?? -1]) {
     if ("for_each" in node.kind || "repeat" in node.kind) loops.unshift(node);
   }
   return loops;

@@ -2,16 +2,10 @@ import { Link } from "wouter";
 import { api } from "../../api/client";
 import type { Definition, Difference } from "../../api/schema";
 import { Card } from "../../parts/Card";
+import { Fact } from "../../parts/Fact";
 import { Folded } from "../../parts/Folded";
 import { Time } from "../../parts/Time";
-import {
-  isInherited,
-  isInternalFile,
-  isInternalInput,
-  isInternalVariable,
-  runsInPlace,
-  workdirOf,
-} from "../../parts/internals";
+import { isInherited, isInternalFile, isInternalInput, pathsOf, runsInPlace } from "../../parts/internals";
 import { stepNamed } from "../step/place";
 
 /** How a failed run differs from the last one that succeeded. */
@@ -54,18 +48,16 @@ function List({ changes }: { changes: Difference[] }) {
   return (
     <dl className="facts">
       {changes.map(({ kind, name, step, before, after, text }) => (
-        <div key={text}>
-          <dt>{step ? `${step}: ${kind}` : kind}</dt>
+        <Fact key={text} name={step ? `${step}: ${kind}` : kind}>
+          {name}{" "}
           {kind === "file" ? (
-            <dd>
-              {name} <span className="muted">{!before ? "added" : after ? "changed" : "removed"}</span>
-            </dd>
+            <span className="muted">{!before ? "added" : after ? "changed" : "removed"}</span>
           ) : (
-            <dd>
-              {name} <del>{before ?? "none"}</del> → <ins>{after ?? "none"}</ins>
-            </dd>
+            <>
+              <del>{before ?? "none"}</del> → <ins>{after ?? "none"}</ins>
+            </>
           )}
-        </div>
+        </Fact>
       ))}
     </dl>
   );
@@ -74,14 +66,14 @@ function List({ changes }: { changes: Difference[] }) {
 /** Shows the data of a script as the file or folder that the user has named. */
 function withPath(change: Difference, definition?: Definition): Difference {
   const step = definition && change.step ? stepNamed(definition, change.step) : undefined;
-  const path = step && workdirOf(step).paths.get(change.name.replace(/^inputs\./, ""));
+  const path = pathsOf(step).get(change.name.replace(/^inputs\./, ""));
   return path ? { ...change, kind: "file", name: path } : change;
 }
 
 function isInternal({ kind, name }: Difference): boolean {
   if (kind === "file") return isInternalFile(name);
   if (kind === "input") return isInherited(name);
-  const [group, field = ""] = name.split(".");
+  const [group = "", field = ""] = name.split(".");
   if (kind !== "setting") return false;
-  return group === "env" ? isInternalVariable(field) : group === "inputs" && isInternalInput(field);
+  return group === "inputs" ? isInternalInput(field) : ["options", "workdir", "dynamic"].includes(group);
 }

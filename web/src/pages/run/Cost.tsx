@@ -3,6 +3,7 @@ import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { Link } from "wouter";
 import { errorOf, client } from "../../api/client";
 import type { RunDetail, StepCost } from "../../api/schema";
+import { Fact } from "../../parts/Fact";
 import { FoldedCard } from "../../parts/FoldedCard";
 import { Problem } from "../../parts/Problem";
 import { type Column, Table } from "../../parts/Table";
@@ -82,25 +83,19 @@ export function Cost({ run }: { run: RunDetail }): ReactNode {
     <FoldedCard title={run.finished_at ? "Cost" : "Cost so far"} className="cost" startsOpen={typeof cost === "number"}>
       <dl className="figures num">
         {typeof cost === "number" && (
-          <div>
-            <dt>Cost</dt>
-            <dd>
-              {formatPrice(cost)}
-              <small>{formatPrice(unused_cost ?? 0)} for unused resources</small>
-            </dd>
-          </div>
+          <Fact name="Cost">
+            {formatPrice(cost)}
+            <small>{formatPrice(unused_cost ?? 0)} for unused resources</small>
+          </Fact>
         )}
         {resources.map((resource) => {
           const { reserved, unused } = sumOf(steps, resource);
           return (
-            <div key={resource}>
-              <dt>{NAMES[resource]} used</dt>
-              <dd>
-                {formatHours(reserved - unused, resource)}
-                <small>of {formatHours(reserved, resource)} reserved</small>
-                <small>{formatShare(unused / reserved)} unused</small>
-              </dd>
-            </div>
+            <Fact key={resource} name={`${NAMES[resource]} used`}>
+              {formatHours(reserved - unused, resource)}
+              <small>of {formatHours(reserved, resource)} reserved</small>
+              <small>{formatShare(unused / reserved)} unused</small>
+            </Fact>
           );
         })}
       </dl>

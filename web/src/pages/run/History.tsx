@@ -9,8 +9,14 @@ const PAGE = 200;
 
 const COLUMNS: Column<EventView>[] = [
   { head: "Time", width: "108px", cell: ({ time }) => <ClockTime at={time} /> },
-  { head: "Event", cell: ({ text }) => <span title={text}>{text.split("\n").join(" · ")}</span> },
+  { head: "Event", cell: (event) => <span title={event.text}>{textOf(event)}</span> },
 ];
+
+/** A look that finds no data counts as a failed attempt, but the step only waits. */
+function textOf({ kind, step, attempt, failure, text }: EventView): string {
+  const isWaiting = kind === "attempt_failed" && failure?.cause === "data_missing";
+  return isWaiting ? `${step}: look ${attempt} has not found the data yet` : text.split("\n").join(" · ");
+}
 
 /** All events of the run, in order. They are only read when someone opens the list. */
 export function History({ run }: { run: string }) {

@@ -1,9 +1,7 @@
 import type { ReactNode } from "react";
 import type { RunDetail } from "../../api/schema";
-import { CopyButton } from "../../parts/CopyButton";
+import { Commit } from "../../parts/Commit";
 import { isInternalTag } from "../../parts/internals";
-
-const SHORT_COMMIT = 8;
 
 /** The command and the git commit that a run was started with, and its other tags. */
 export function Origin({ run }: { run: RunDetail }): ReactNode {
@@ -17,9 +15,7 @@ export function Origin({ run }: { run: RunDetail }): ReactNode {
       )}
       {commit && (
         <li>
-          commit <code title={commit}>{commit.slice(0, SHORT_COMMIT)}</code>
-          {dirty === "true" && " with uncommitted changes"}
-          <CopyButton text={commit} label="the commit" />
+          commit <Commit commit={commit} isDirty={dirty === "true"} />
         </li>
       )}
       {Object.entries(others)

@@ -6,14 +6,16 @@ import { Card } from "../../parts/Card";
 import { CopyButton } from "../../parts/CopyButton";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
+import { RunTime, describeWhen } from "../../parts/RunTime";
 import { StateChip } from "../../parts/StateChip";
-import { Duration, Time, formatShort } from "../../parts/Time";
+import { Duration, Time } from "../../parts/Time";
 import { formatPlural } from "../../parts/amounts";
 import { formatDuration } from "../../parts/durations";
 import { countCalls, isFunction } from "../../parts/dynamic";
 import { workflowOf } from "../../parts/ids";
 import { useKeys } from "../../parts/keys";
 import { isDone, stateOf, stepState } from "../../parts/states";
+import { namedTimeOf } from "../../parts/zoned";
 import { loopsAround } from "../loop/loops";
 import { LoopSummary } from "../step/LoopSummary";
 import { StepView } from "../step/StepView";
@@ -120,8 +122,8 @@ export default function Run() {
       className="run"
       crumbs={
         <>
-          <Link href="/workflows">Workflows</Link> / <Link href={`/workflows/${name}`}>{name}</Link> / run of{" "}
-          {formatShort(run.created_at)} <CopyButton text={id} label="the id of the run" />
+          <Link href="/workflows">Workflows</Link> / <Link href={`/workflows/${name}`}>{name}</Link> / run{" "}
+          {describeWhen(run)} <CopyButton text={id} label="the id of the run" />
         </>
       }
       info={<Summary run={run} />}
@@ -167,10 +169,16 @@ function Summary({ run }: { run: RunDetail }) {
   const done = run.steps.filter((step) => isDone(step.state)).length;
   const calls = countCalls(run.steps, "total");
   const { remaining_s, started_at, finished_at } = run;
+  const time = namedTimeOf(run);
   return (
     <>
       <StateChip state={run.state} />
       <span className="soft num">
+        {time && (
+          <>
+            for <RunTime time={time} /> ·{" "}
+          </>
+        )}
         {run.steps.some(isFunction)
           ? formatPlural(calls, "call")
           : `${done} of ${formatPlural(run.steps.length, "step")}`}

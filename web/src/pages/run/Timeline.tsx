@@ -58,7 +58,7 @@ export function Timeline({ run }: { run: RunDetail }) {
   });
   const shown = rows.filter(({ step, spans }) => spans.length > 0 || (step.iterations?.total ?? 0) > MAX_ITERATIONS);
   // A step that waits for a person or a signal does no work.
-  const work = shown.filter(({ step }) => !["approval", "wait_for"].includes(step.kind));
+  const work = shown.filter(({ step }) => step.program !== "approval" && step.program !== "wait_for");
   const all = shown.flatMap(({ spans }) => spans);
   if (all.length === 0) return null;
   const whole = { start: Math.min(...all.map(({ start }) => start)), end: Math.max(...all.map(({ end }) => end)) };

@@ -8,7 +8,7 @@ import { valueOf } from "../step/template";
 import { processesOf } from "./attempts";
 import { draw } from "./layout";
 
-const FUNCTION = { parent: 0, kind: { step: { name: "workflow", flavour: "dynamic" } } };
+const FUNCTION = { parent: 0, kind: { step: { name: "workflow", dynamic: { catalog: "catalog" } } } };
 const SUBMITTED = { root: 0, nodes: [{ kind: { parallel: { branches: [1] } } }, FUNCTION] } as Definition;
 
 /** After `fit(depth)` and `score.map(part)`. */
@@ -25,7 +25,10 @@ const GROWN = {
   ],
 } as Definition;
 
-const STEPS = [{ name: "workflow", kind: "dynamic" }, ...["fit", "score"].map((name) => ({ name, kind: "python" }))];
+const STEPS = [
+  { name: "workflow", program: "dynamic" as const },
+  ...["fit", "score"].map((name) => ({ name, program: "function" as const })),
+];
 
 test("definition is outdated only if the run has more steps", () => {
   expect(isOutdated(SUBMITTED, STEPS)).toBe(true);
@@ -60,7 +63,7 @@ test("arguments of a call are not in the definition", () => {
 });
 
 test("function is suspended only after an attempt", () => {
-  const states = [0, 1].map((attempts) => stepState({ kind: "dynamic", state: "waiting", attempts }));
+  const states = [0, 1].map((attempts) => stepState({ program: "dynamic", state: "waiting", attempts }));
   expect(states).toEqual(["waiting", "suspended"]);
 });
 

@@ -1,5 +1,5 @@
 import type { Definition, Node, Step } from "../../api/schema";
-import { isCalls, isFunction } from "../../parts/dynamic";
+import { isCalls } from "../../parts/dynamic";
 import { arrange } from "./layers";
 
 /** A box of the drawing. Coordinates are in pixels, from the top left corner. */
@@ -56,7 +56,7 @@ export function draw(definition: Definition, width: number, isNarrow: boolean): 
     if ("parallel" in kind) {
       const children = kind.parallel.branches.map((child) => drawNode(child, inside));
       const first = nodes[kind.parallel.branches[0] ?? -1]?.kind;
-      if (!first || !("step" in first) || !isFunction({ kind: first.step.flavour ?? "" })) return branches(children);
+      if (!first || !("step" in first) || !first.step.dynamic) return branches(children);
       const callees = children.length > 1 ? frame(wrap(children.slice(1), inside), inside, node, "calls") : EMPTY;
       return rows([children[0]!, callees], room, true);
     }
@@ -176,15 +176,8 @@ function wrap(all: Drawing[], room: number): Drawing {
   return join(width, height, parts);
 }
 
-function stack(all: Drawing[]): Drawing {
-  let top = 0;
-  const parts = all.map((drawing) => {
-    const part = move(drawing, 0, top);
-    top += drawing.height + BRANCH_GAP;
-    return part;
-  });
-  return join(Math.max(...all.map(({ width }) => width)), top - BRANCH_GAP, parts);
-}
+/** Places drawings below each other. */
+const stack = (all: Drawing[]): Drawing => wrap(all, 0);
 
 /** Widens the outer box of a drawing. Its content stays in the middle. */
 function widen({ boxes, arrows, height, width: before }: Drawing, width: number): Drawing {

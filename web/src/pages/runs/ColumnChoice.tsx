@@ -1,6 +1,7 @@
 import { type ReactNode, useState } from "react";
 import { Button } from "../../parts/Button";
 import { Dialog } from "../../parts/Dialog";
+import { SearchField } from "../../parts/SearchField";
 import { formatCount } from "../../parts/amounts";
 import type { Field } from "./fields";
 
@@ -23,14 +24,7 @@ export function ColumnChoice({ fields, shown, onChange, onClose }: Props): React
   return (
     <Dialog title="Columns" onClose={onClose}>
       <div className="content form column-choice">
-        <input
-          type="search"
-          className="search"
-          placeholder="Find a column"
-          aria-label="Find a column"
-          value={search}
-          onChange={(event) => setSearch(event.target.value)}
-        />
+        <SearchField label="Find a column" value={search} onChange={setSearch} />
         {GROUPS.map((group) => {
           const members = found.filter((field) => field.group === group);
           if (members.length === 0) return null;

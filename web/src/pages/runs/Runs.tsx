@@ -10,13 +10,15 @@ import { Empty } from "../../parts/Empty";
 import { Filter } from "../../parts/Filter";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
+import { ForTime, describeWhen } from "../../parts/RunTime";
+import { Select } from "../../parts/Select";
 import { type Column, Table, listOf } from "../../parts/Table";
-import { Time, formatShort } from "../../parts/Time";
 import { formatPlural } from "../../parts/amounts";
 import { quote } from "../../parts/cel";
 import { shortId } from "../../parts/ids";
 import { save } from "../../parts/save";
 import { useUrlValue } from "../../parts/url";
+import { namedTimeOf } from "../../parts/zoned";
 import { MAX_RUNS } from "../compare/rows";
 import { ChangeMany } from "./ChangeMany";
 import { ColumnChoice } from "./ColumnChoice";
@@ -112,17 +114,13 @@ export default function Runs() {
       }
     >
       <div className="views" role="group" aria-label="Usual filters">
-        <select
-          className="field small"
-          aria-label="Workflow"
+        <Select
+          label="Workflow"
+          options={[["", "All workflows"], ...workflows]}
           value={workflow}
-          onChange={(event) => setWorkflow(event.target.value)}
-        >
-          <option value="">All workflows</option>
-          {workflows.map((name) => (
-            <option key={name}>{name}</option>
-          ))}
-        </select>
+          onChange={setWorkflow}
+          isSmall
+        />
         {VIEWS.map((view) => (
           <Button key={view.name} look="quiet" aria-pressed={view.where === where} onClick={() => setWhere(view.where)}>
             {view.name}
@@ -193,8 +191,9 @@ export default function Runs() {
 }
 
 function exportRuns(runs: Experiment[], fields: Field[]) {
-  const head = ["run.id", "run.workflow", ...fields.map(({ id }) => id)];
-  const rows = runs.map((run) => [run.id, run.workflow, ...fields.map(({ valueOf }) => valueOf(run))]);
+  const columns = runs.some(namedTimeOf) ? [{ id: "run.time", valueOf: namedTimeOf }, ...fields] : fields;
+  const head = ["run.id", "run.workflow", ...columns.map(({ id }) => id)];
+  const rows = runs.map((run) => [run.id, run.workflow, ...columns.map(({ valueOf }) => valueOf(run))]);
   // Excel needs the byte order mark to recognize UTF-8.
   save("runs.csv", new Blob(["\ufeff", formatCsv([head, ...rows])], { type: "text/csv" }));
 }
@@ -220,20 +219,16 @@ function Name({ run, hasCommandColumn, isCompared, isFull, onCompare }: NameProp
         className="hide-s"
         title={isFull ? `Compare at most ${MAX_RUNS} runs` : "Compare"}
         disabled={isFull && !isCompared}
-        aria-label={`Compare the run of ${run.workflow} of ${formatShort(run.created_at)}`}
+        aria-label={`Compare the run of ${run.workflow} ${describeWhen(run)}`}
         checked={isCompared}
         onChange={onCompare}
       />
       <Link href={`/runs/${run.id}`} className="cover name" title={run.id}>
         {run.workflow}
       </Link>{" "}
+      <ForTime time={namedTimeOf(run)} />
       {run.version && <span className="muted">v{run.version} </span>}
       <span className="muted id">{shortId(run.id)} </span>
-      {run.scheduled_at && (
-        <span className="soft">
-          for <Time at={run.scheduled_at} />{" "}
-        </span>
-      )}
       <span className="soft">{tags.join(" ")}</span>
     </>
   );

@@ -1,4 +1,5 @@
 import { formatValue } from "../../parts/Json";
+import { digitsOf } from "../../parts/values";
 
 /** Spreadsheets run a cell that begins like this: https://owasp.org/www-community/attacks/CSV_Injection */
 const FORMULA = /^\s*[=+\-@＝＋－＠]|^[\t\r\n]/;
@@ -11,6 +12,7 @@ export function formatCsv(rows: unknown[][]): string {
 function formatCell(value: unknown): string {
   if (value === undefined) return "";
   if (typeof value === "number") return String(value);
+  if (digitsOf(value)) return formatValue(value);
   const text = formatValue(value);
   return `"${FORMULA.test(text) ? "'" : ""}${text.replaceAll('"', '""')}"`;
 }

@@ -1,5 +1,5 @@
 import type { RunDetail, RunScores, RunSummary } from "../../api/schema";
-import { flatten, formatReadable, numberOf, resultOf, withoutTags } from "../../parts/values";
+import { digitsOf, flatten, formatReadable, numberOf, resultOf, withoutTags } from "../../parts/values";
 import { STATISTICS, metricsOf } from "./scores";
 
 /** The parameters and results of a run that can be columns. A longer object is data. */
@@ -37,7 +37,9 @@ export function figuresOf({ params, steps }: Pick<RunDetail, "params" | "steps">
   const settings = flatten(params, MAX_FIELDS, Infinity).filter(([, value]) => value !== null && value !== "");
   return new Map([
     ...settings.map(([name, value]) => [`params.${name}`, numberOf(value) ?? value] as const),
-    ...results.flatMap(([name, value]) => (numberOf(value) === undefined ? [] : [[name, numberOf(value)] as const])),
+    ...results.flatMap(([name, value]) =>
+      numberOf(value) === undefined && !digitsOf(value) ? [] : [[name, numberOf(value) ?? value] as const],
+    ),
   ]);
 }
 
@@ -116,6 +118,11 @@ function repeats(field: Field, others: Field[], runs: Experiment[]): boolean {
 
 /** Sorts numbers before texts. Runs without a value, or with NaN, are last in both directions. */
 export function sortRuns(runs: Experiment[], { valueOf }: Field, isDescending: boolean): Experiment[] {
+  // A flag like `1e-3` keeps its text.
+  const sorted = (value: unknown) =>
+    typeof value === "string" && /^-?[\d.]+(e[-+]?\d+)?$/i.test(value) && Number.isFinite(Number(value))
+      ? Number(value)
+      : value;
   const rank = (value: unknown) =>
     value === undefined ? 3 : Number.isNaN(value) ? 2 : typeof value === "number" ? 0 : 1;
   const compare = (a: unknown, b: unknown) =>
@@ -123,7 +130,7 @@ export function sortRuns(runs: Experiment[], { valueOf }: Field, isDescending: b
       ? Number(a > b) - Number(a < b)
       : formatReadable(a).localeCompare(formatReadable(b), "en", { numeric: true });
   return runs
-    .map((run) => ({ run, value: valueOf(run) }))
+    .map((run) => ({ run, value: sorted(valueOf(run)) }))
     .sort((a, b) => rank(a.value) - rank(b.value) || (isDescending ? -1 : 1) * compare(a.value, b.value))
     .map(({ run }) => run);
 }

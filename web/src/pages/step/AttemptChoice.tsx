@@ -1,3 +1,4 @@
+import { Select } from "../../parts/Select";
 import { useUrlValue } from "../../parts/url";
 import type { Execution } from "./place";
 
@@ -8,31 +9,21 @@ export function AttemptChoice({ execution: { attempts, mates = [] } }: { executi
   const numbers = Array.from({ length: attempts }, (_, i) => attempts - i);
   return (
     <>
-      <select
-        className="field small"
-        aria-label="Attempt"
+      <Select
+        label="Attempt"
+        options={numbers.map((number) => [number, `Attempt ${number}`])}
         value={Number(attempt) || attempts}
-        onChange={(event) => setAttempt(event.target.value)}
-      >
-        {numbers.map((number) => (
-          <option key={number} value={number}>
-            Attempt {number}
-          </option>
-        ))}
-      </select>
+        onChange={setAttempt}
+        isSmall
+      />
       {mates.length > 0 && (
-        <select
-          className="field small"
-          aria-label="Task"
+        <Select
+          label="Task"
+          options={["", ...mates].map((host, i) => [i, `Task ${i} ${host}`])}
           value={rank || "0"}
-          onChange={(event) => setRank(event.target.value)}
-        >
-          {["", ...mates].map((host, i) => (
-            <option key={i} value={i}>
-              Task {i} {host}
-            </option>
-          ))}
-        </select>
+          onChange={setRank}
+          isSmall
+        />
       )}
     </>
   );

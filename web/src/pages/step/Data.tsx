@@ -3,7 +3,8 @@ import type { Step } from "../../api/schema";
 import { Folded } from "../../parts/Folded";
 import { Json } from "../../parts/Json";
 import { Problem } from "../../parts/Problem";
-import { isInherited, isInternalProgram, isInternalVariable } from "../../parts/internals";
+import { commandOf } from "../../parts/command";
+import { isInherited, isInternalProgram } from "../../parts/internals";
 import { fileOf, filesIn, flatten, storedUrl } from "../../parts/values";
 import type { Execution } from "./place";
 import { useInputs } from "./useInputs";
@@ -26,11 +27,12 @@ export function Data({ settings, execution, isCall }: { settings: Step; executio
     env = {},
     artifacts = {},
     program = {},
+    internals = {},
     error,
   } = useInputs(settings, execution);
   const [ownInputs, mesonInputs] = split(inputs, isInherited);
-  const [ownEnv, mesonEnv] = split(env, isInternalVariable);
-  const [ownProgram, mesonProgram] = split(program, (_, value) => isInternalProgram(String(value)));
+  const command = commandOf(settings);
+  const [ownProgram, mesonProgram] = command && isInternalProgram(command) ? [{}, program] : [program, {}];
   return (
     <div className="content data">
       <Values
@@ -50,12 +52,12 @@ export function Data({ settings, execution, isCall }: { settings: Step; executio
         </p>
       )}
       <Values title="Parameters of the run" values={params} />
-      <Values title="Environment" values={ownEnv} />
+      <Values title="Environment" values={env} />
       <Values title="Program" values={ownProgram} />
-      {Object.keys({ ...mesonInputs, ...mesonEnv, ...mesonProgram }).length > 0 && (
+      {Object.keys({ ...mesonInputs, ...internals, ...mesonProgram }).length > 0 && (
         <Folded>
           <Values title="From earlier scripts" values={mesonInputs} />
-          <Values title="Variables of Meson" values={mesonEnv} />
+          <Values title="Settings of Meson" values={internals} />
           <Values title="Program" values={mesonProgram} />
         </Folded>
       )}
@@ -64,9 +66,9 @@ export function Data({ settings, execution, isCall }: { settings: Step; executio
 }
 
 /** Returns the values of the user, and the internal ones. */
-function split(values: Record<string, unknown>, isInternal: (name: string, value: unknown) => boolean) {
+function split(values: Record<string, unknown>, isInternal: (name: string) => boolean) {
   const part = (wanted: boolean) =>
-    Object.fromEntries(Object.entries(values).filter((it) => isInternal(...it) === wanted));
+    Object.fromEntries(Object.entries(values).filter(([name]) => isInternal(name) === wanted));
   return [part(false), part(true)] as const;
 }
 

@@ -1,8 +1,10 @@
 import { useState } from "react";
 import { api } from "../../api/client";
+import { parseAsWritten } from "../../api/numbers";
 import { useCan } from "../../api/session";
 import { Button } from "../../parts/Button";
 import { Confirm } from "../../parts/Dialog";
+import { isObject } from "../../parts/values";
 
 /** Sends the signal that a step waits for. */
 export function Signal({ name: signal }: { name: string }) {
@@ -49,8 +51,8 @@ export function Signal({ name: signal }: { name: string }) {
 
 function parseObject(text: string): Record<string, unknown> | undefined {
   try {
-    const value: unknown = JSON.parse(text);
-    return value instanceof Object && !Array.isArray(value) ? (value as Record<string, unknown>) : undefined;
+    const value = parseAsWritten(text);
+    return isObject(value) ? value : undefined;
   } catch {
     return undefined;
   }

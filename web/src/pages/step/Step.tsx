@@ -1,10 +1,10 @@
-import { Link, useParams } from "wouter";
+import { useParams } from "wouter";
 import { useRun } from "../../api/run";
 import { Card } from "../../parts/Card";
 import { Empty } from "../../parts/Empty";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
-import { formatShort } from "../../parts/Time";
+import { RunCrumbs } from "../../parts/RunCrumbs";
 import { LoopSummary } from "./LoopSummary";
 import { StepView } from "./StepView";
 
@@ -14,17 +14,7 @@ export default function Step() {
   const { run, definition, error } = useRun(id);
   const step = run?.steps.find((step) => step.name === name);
   return (
-    <Page
-      title={step?.title ?? name}
-      crumbs={
-        run && (
-          <>
-            <Link href="/workflows">Workflows</Link> / {run.workflow} /{" "}
-            <Link href={`/runs/${id}?step=${name}`}>run of {formatShort(run.created_at)}</Link>
-          </>
-        )
-      }
-    >
+    <Page title={step?.title ?? name} crumbs={run && <RunCrumbs run={run} href={`/runs/${id}?step=${name}`} />}>
       {error && <Problem error={error} />}
       {run && !step && <Empty title={`This run has no step ${name}`} />}
       {run && step && definition && (

@@ -1,6 +1,7 @@
 import { useEffect, useRef } from "react";
 import { api } from "../../api/client";
 import type { LogView } from "../../api/schema";
+import { Select } from "../../parts/Select";
 import { Log } from "../../parts/log/Log";
 import { MAX_MERGED } from "../../parts/log/merge";
 import type { LogId } from "../../parts/log/read";
@@ -53,18 +54,13 @@ function TaskLog({ execution, task }: { execution: Execution; task: Task }) {
   return (
     <Log task={task.id} stream={stream} live={task.isLive}>
       <AttemptChoice execution={execution} />
-      <select
-        className="field small"
-        aria-label="Output"
+      <Select
+        label="Output"
+        options={streams.map((name) => [name, NAMES[name]])}
         value={stream}
-        onChange={(event) => setChosen(event.target.value)}
-      >
-        {streams.map((name) => (
-          <option key={name} value={name}>
-            {NAMES[name]}
-          </option>
-        ))}
-      </select>
+        onChange={setChosen}
+        isSmall
+      />
       {missing && <span role="status">Note: {missing}.</span>}
     </Log>
   );

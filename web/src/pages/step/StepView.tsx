@@ -1,11 +1,11 @@
 import { type ReactNode, Suspense, lazy, useState } from "react";
-import type { Definition, RunDetail, StepView as StepSummary } from "../../api/schema";
+import type { Definition, Program, RunDetail, StepView as StepSummary } from "../../api/schema";
 import { Problem } from "../../parts/Problem";
+import { StateChip } from "../../parts/StateChip";
 import { type TabContent, Tabs } from "../../parts/Tabs";
 import { isFunction } from "../../parts/dynamic";
 import { stepState } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
-import { TrialChip } from "../loop/TrialChip";
 import { bestTrialOf } from "../loop/best";
 import { hasEnded, statusOf } from "../loop/trials";
 import { Data, hasResults } from "./Data";
@@ -21,7 +21,15 @@ import "./step.css";
 
 const StepCurves = lazy(() => import("./StepCurves"));
 
-const WITHOUT_TASK = ["approval", "wait_for", "noop", "workflow", "best_trial", "alias", "promote"];
+const WITHOUT_TASK: (Program | undefined)[] = [
+  "approval",
+  "wait_for",
+  "noop",
+  "workflow",
+  "best_trial",
+  "alias",
+  "promote",
+];
 
 interface Props {
   run: RunDetail;
@@ -46,7 +54,7 @@ export function StepView({ run, definition, step, title, hidesWhy, isStacked, ch
   const [hadSucceeded] = useState(step.state === "succeeded");
   const { execution, error } = useExecution(run, step, iteration || (bestTrialOf(definition, run, step.name) ?? ""));
   const settings = stepNamed(definition, step.name);
-  const hasTask = !WITHOUT_TASK.includes(step.kind);
+  const hasTask = !WITHOUT_TASK.includes(step.program);
   const task = execution && hasTask ? taskOf(run.id, step.name, execution, { attempt, rank }) : undefined;
   // Only the newest attempt tells whether it has a report.
   const mayHaveReport = execution?.has_report || (attempt && Number(attempt) !== execution?.attempts);
@@ -102,9 +110,9 @@ export function StepView({ run, definition, step, title, hidesWhy, isStacked, ch
       <header>
         <h2 className="cut">{title}</h2>
         {execution && (
-          <TrialChip
-            status={statusOf(
-              { ...execution, state: stepState({ ...execution, kind: step.kind }) },
+          <StateChip
+            state={statusOf(
+              { ...execution, state: stepState({ ...execution, program: step.program }) },
               hasEnded(run, step),
             )}
           />

@@ -15,7 +15,17 @@ import { formatPlural } from "../../parts/amounts";
 
 /** The queue changes without events of the run. */
 const REFRESH_MS = 5000;
-const WAITING = ["waiting", "activated", "ready", "requested", "launching", "unreachable", "signal", "suspended"];
+const WAITING = [
+  "waiting",
+  "activated",
+  "ready",
+  "requested",
+  "launching",
+  "unreachable",
+  "signal",
+  "suspended",
+  "data",
+];
 
 interface Props {
   run: RunDetail;
@@ -27,7 +37,7 @@ interface Props {
 /** Why a step failed or is not running, with the action that helps. A running step shows its progress. */
 export function Why(props: Props) {
   const { run, step, execution } = props;
-  const state = stepState({ ...execution, kind: step.kind });
+  const state = stepState({ ...execution, program: step.program });
   if (execution.error && ["failed", "timed_out", "killed"].includes(state)) return <Failure {...props} />;
   if (run.finished_at) return null;
   if (state === "approval") return <Approval run={run.id} step={step.name} iteration={execution.iteration} />;

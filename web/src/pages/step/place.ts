@@ -1,4 +1,5 @@
 import { api } from "../../api/client";
+import { useIterations } from "../../api/iterations";
 import { isFunction } from "../../parts/dynamic";
 import { isInherited } from "../../parts/internals";
 import type { Task } from "../../parts/report/files";
@@ -28,12 +29,6 @@ export function stepNode(nodes: Node[], name: string): Node | undefined {
 export function stepNamed({ nodes }: Definition, name: string): Step | undefined {
   const kind = stepNode(nodes, name)?.kind;
   return kind && "step" in kind ? kind.step : undefined;
-}
-
-/** Returns the words of a command. Other kinds of steps have none. */
-export function argvOf(step: Step | undefined): string[] {
-  const kind = step?.kind;
-  return typeof kind === "object" && "command" in kind && "argv" in kind.command ? kind.command.argv : [];
 }
 
 /** Returns the names of all steps inside a node. */
@@ -96,11 +91,12 @@ export function useExecution(
   const active = run.steps.some(isFunction) ? run.live.find((live) => live.step === step.name) : undefined;
   const iteration = wanted || active?.iteration || failures.data?.groups[0]?.iteration || "";
   const isRepeated = !iteration && !step.iterations;
-  const list = api.useQuery(
-    "get",
-    "/v1/runs/{run}/steps/{step}/iterations",
-    { params: { path, query: { after: before(iteration), limit: isRepeated ? MAX_ROUNDS : 1 } } },
-    { enabled: isInLoop && (Boolean(wanted) || !hasFailures || failures.isFetched) },
+  const query = { after: before(iteration), limit: isRepeated ? MAX_ROUNDS : 1 };
+  const list = useIterations(
+    run.id,
+    step.name,
+    query,
+    isInLoop && (Boolean(wanted) || !hasFailures || failures.isFetched),
   );
   const inLoop = list.data?.items.at(-1);
   if (!isInLoop || (list.data && !inLoop)) return { execution: { ...step, items: {} }, error: null };

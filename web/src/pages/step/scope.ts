@@ -2,7 +2,8 @@
 import type { Definition, IterationView, Node, RunDetail } from "../../api/schema";
 import { isCalls } from "../../parts/dynamic";
 import { isDone } from "../../parts/states";
-import { stepNode } from "./place";
+import { dateOf, timeOf } from "../../parts/zoned";
+import { loopsAround } from "../loop/loops";
 import { type Lookup, evaluate } from "./template";
 
 /** The outputs of a longer loop are not read. */
@@ -29,20 +30,13 @@ export function scopeOf(stored: Stored, step: string, iteration: string | undefi
   return lookupAt(stored, { loops: loopsAround(stored.definition, step), path, items });
 }
 
-function loopsAround({ nodes }: Definition, step: string): Node[] {
-  const loops: Node[] = [];
-  for (let node = stepNode(nodes, step); node; node = nodes[node.parent ?? -1]) {
-    if ("for_each" in node.kind || "repeat" in node.kind) loops.unshift(node);
-  }
-  return loops;
-}
-
 function lookupAt(stored: Stored, place: Place): Lookup {
   const { run } = stored;
+  const time = timeOf(run);
   const { loops, path, items } = place;
   return async (name, field) => {
     if (name === "params") return run.params;
-    if (name === "run") return { id: run.id, workflow: run.workflow, scheduled_at: run.scheduled_at ?? run.created_at };
+    if (name === "run") return { id: run.id, workflow: run.workflow, scheduled_at: time, day: dateOf(time) };
     if (path.length < loops.length) return outputsOf(stored, { ...place, path: [] }, name);
     // Inside a `map` or a search, the items are the variables of that loop, and the arguments are not known.
     if (name === "call" && loops.some(isCalls)) return loops.length === 1 ? items : undefined;

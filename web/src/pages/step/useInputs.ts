@@ -1,9 +1,11 @@
 import { useQuery } from "@tanstack/react-query";
 import { useParams } from "wouter";
-import { api, client, errorOf } from "../../api/client";
+import { api } from "../../api/client";
 import { useDefinition } from "../../api/definition";
+import { readIterations } from "../../api/iterations";
 import type { Step } from "../../api/schema";
-import { isInherited, workdirOf } from "../../parts/internals";
+import { argvOf } from "../../parts/command";
+import { isInherited, pathsOf } from "../../parts/internals";
 import { type Execution, before } from "./place";
 import { type Stored, scopeOf } from "./scope";
 import { type Lookup, evaluate, namesIn, valueOf } from "./template";
@@ -18,6 +20,8 @@ export interface Inputs {
   env: Values;
   artifacts: Values;
   program: Values;
+  /** The settings that Meson has added for the process. */
+  internals: Values;
 }
 
 /** Returns what one execution of a step of the page's run gets. */
@@ -28,13 +32,8 @@ export function useInputs(
   const { run: id = "" } = useParams();
   const run = api.useQuery("get", "/v1/runs/{run}", { params: { path: { run: id } } }, { staleTime: Infinity }).data;
   const { definition } = useDefinition(id);
-  const iterations: Stored["iterations"] = async (step, first, limit) => {
-    const { data, error } = await client.GET("/v1/runs/{run}/steps/{step}/iterations", {
-      params: { path: { run: id, step }, query: { after: before(first), limit } },
-    });
-    if (!data) throw errorOf(error);
-    return data.items;
-  };
+  const iterations: Stored["iterations"] = (step, first, limit) =>
+    readIterations(id, step, { after: before(first), limit });
   const progress = run?.steps.map((step) => [step.state, step.attempts, step.round]);
   const { data, error } = useQuery({
     queryKey: ["inputs", id, settings.name, iteration, progress],
@@ -48,7 +47,8 @@ export function useInputs(
   return { ...data, params: run?.params, error };
 }
 
-async function inputsOf({ inputs = {}, env = {}, produces = [], kind }: Step, lookup: Lookup): Promise<Inputs> {
+async function inputsOf(step: Step, lookup: Lookup): Promise<Inputs> {
+  const { inputs = {}, env = {}, produces = [], options, workdir, dynamic, image } = step;
   const unknown = new Set<string>();
   const fill = async (templates: Record<string, string>): Promise<Values> => {
     const entries = Object.entries(templates).map(async ([name, template]) => {
@@ -58,14 +58,14 @@ async function inputsOf({ inputs = {}, env = {}, produces = [], kind }: Step, lo
     });
     return Object.fromEntries(await Promise.all(entries));
   };
-  const [given, program] = [await fill(inputs), programOf(kind)];
+  const [given, program] = [await fill(inputs), programOf(step)];
   // A command gets its inputs as a part of its text. For an input that is calculated, its variables are the best hint.
   const read = [...unknown, ...Object.values(program), ...Object.values(env)].flatMap(namesIn);
   for (const name of new Set(read.filter((name) => name.includes(".") && !/^(params|run)\./.test(name)))) {
     const value = await evaluate(name, lookup);
     if (value !== undefined) given[name] = value;
   }
-  const { paths } = workdirOf({ env });
+  const paths = pathsOf(step);
   const nameOf = (input: string) => paths.get(input) ?? input;
   return {
     inputs: Object.fromEntries(Object.entries(given).map(([name, value]) => [nameOf(name), value])),
@@ -75,13 +75,22 @@ async function inputsOf({ inputs = {}, env = {}, produces = [], kind }: Step, lo
     env: await fill(env),
     artifacts: await fill(Object.fromEntries(produces.map(({ name, id }) => [name, id]))),
     program: await fill(program),
+    internals: {
+      ...Object.fromEntries(Object.entries({ options, workdir, dynamic }).filter(([, value]) => value)),
+      ...(image && (await fill({ image }))),
+    },
   };
 }
 
-function programOf(kind: Step["kind"]): Record<string, string> {
+function programOf(step: Step): Record<string, string> {
+  const { kind } = step;
   if (typeof kind !== "object") return {};
-  if ("command" in kind)
-    return "shell" in kind.command ? { shell: kind.command.shell } : { command: kind.command.argv.join(" ") };
+  if ("command" in kind) {
+    const [{ command }, argv] = [kind, argvOf(step)];
+    if ("shell" in command) return command;
+    if ("function" in command) return { function: command.function.target };
+    return { command: argv.join(" ") || Object.keys(command).join() };
+  }
   if ("docker" in kind) return { image: kind.docker.image, arguments: kind.docker.args.join(" ") };
   if ("spark" in kind) return { application: kind.spark.app, arguments: kind.spark.args.join(" ") };
   return {};

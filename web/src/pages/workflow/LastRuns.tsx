@@ -1,6 +1,7 @@
 import { Link } from "wouter";
 import type { RunSummary } from "../../api/schema";
 import { Card } from "../../parts/Card";
+import { RunTime } from "../../parts/RunTime";
 import { StateChip } from "../../parts/StateChip";
 import { type Column, Table } from "../../parts/Table";
 import { Duration, Time } from "../../parts/Time";
@@ -16,10 +17,17 @@ const COLUMNS: Column<RunSummary>[] = [
       </Link>
     ),
   },
+  {
+    head: "For",
+    width: "124px",
+    className: "wraps",
+    cell: ({ time }) => (time ? <RunTime time={time} /> : "–"),
+  },
   { head: "State", width: "clamp(126px, 12vw, 140px)", cell: ({ state }) => <StateChip state={state} /> },
   {
-    head: "Time",
-    width: "118px",
+    head: "Duration",
+    width: "100px",
+    className: "hide-s",
     cell: ({ started_at, finished_at }) => <Duration from={started_at} to={finished_at} />,
   },
   { head: "Version", width: "80px", className: "hide-s", cell: ({ version }) => (version ? `v${version}` : "–") },
@@ -29,6 +37,7 @@ const COLUMNS: Column<RunSummary>[] = [
 export function LastRuns({ workflow, runs }: { workflow: string; runs: RunSummary[] }) {
   const where = new URLSearchParams({ workflow });
   const isFilled: Record<string, boolean> = {
+    For: runs.some((run) => run.time),
     Version: runs.some((run) => run.version),
     "Started by": runs.some((run) => run.started_by),
   };

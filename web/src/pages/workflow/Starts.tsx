@@ -1,12 +1,12 @@
 import { Link } from "wouter";
 import { api } from "../../api/client";
-import type { BackfillView, Trigger, WorkflowView } from "../../api/schema";
-import { useCan } from "../../api/session";
-import { Button } from "../../parts/Button";
+import type { Trigger, WorkflowView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Fact } from "../../parts/Fact";
-import { Time, formatShort } from "../../parts/Time";
+import { Time } from "../../parts/Time";
 import { formatPlural } from "../../parts/amounts";
+import { Backfill } from "./backfill/Backfill";
+import { zoneOf } from "./days/period";
 
 const NEXT_TIMES = 4;
 
@@ -47,7 +47,12 @@ export function Starts({
           </Fact>
         ))}
         {backfills.map((backfill) => (
-          <Backfill key={`${backfill.from} ${backfill.to}`} workflow={name} backfill={backfill} />
+          <Backfill
+            key={`${backfill.id} ${backfill.from} ${backfill.to}`}
+            workflow={name}
+            zone={zoneOf(schedule?.times ?? "")}
+            backfill={backfill}
+          />
         ))}
       </dl>
     </Card>
@@ -83,31 +88,5 @@ function Event({ trigger }: { trigger: Trigger }) {
       </Link>{" "}
       {state === "any" ? "has ended" : `has ${state}`}
     </>
-  );
-}
-
-function Backfill({
-  workflow,
-  backfill: { from, to, total, started, running },
-}: {
-  workflow: string;
-  backfill: BackfillView;
-}) {
-  const mayStop = useCan("author");
-  const stop = api.useMutation("delete", "/v1/workflows/{workflow}/backfills");
-  return (
-    <Fact name="Backfill">
-      {formatShort(from)} to {formatShort(to)}
-      <span className="strip" aria-hidden>
-        <i className="s-succeeded" style={{ width: `${(100 * (started - running)) / total}%` }} />
-        <i className="s-running" style={{ width: `${(100 * running) / total}%` }} />
-      </span>
-      {started} of {total} started, {running} running{" "}
-      {mayStop && (
-        <Button look="quiet" busy={stop.isPending} onClick={() => stop.mutate({ params: { path: { workflow } } })}>
-          Stop
-        </Button>
-      )}
-    </Fact>
   );
 }

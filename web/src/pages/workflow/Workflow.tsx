@@ -10,11 +10,12 @@ import { Profile } from "./Profile";
 import { Starts } from "./Starts";
 import { Versions } from "./Versions";
 import { WorkflowActions } from "./WorkflowActions";
+import { Calendar } from "./days/Calendar";
 import "./workflow.css";
 
 const RECENT = 30;
 
-/** A registered workflow: its last runs, when it starts, and its versions. */
+/** A registered workflow: its days, its last runs, when it starts, and its versions. */
 export default function Workflow() {
   const { workflow: name = "" } = useParams();
   const [, navigate] = useLocation();
@@ -45,6 +46,7 @@ export default function Workflow() {
             <b>The last run could not be started:</b> <Prose text={workflow.problem} />
           </p>
         )}
+        {workflow?.schedule && <Calendar key={name} workflow={name} schedule={workflow.schedule} />}
         <div className="columns">
           <div className="stack">
             {runs.data && <LastRuns workflow={name} runs={runs.data.items} />}

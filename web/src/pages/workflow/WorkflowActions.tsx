@@ -5,9 +5,10 @@ import { useCan } from "../../api/session";
 import { Button } from "../../parts/Button";
 import { Confirm } from "../../parts/Dialog";
 import { StartForm } from "../../parts/start/StartForm";
-import { BackfillForm } from "./BackfillForm";
+import { BackfillForm } from "./backfill/BackfillForm";
 
-export function WorkflowActions({ workflow: { name, paused, schedule, triggers = [] } }: { workflow: WorkflowView }) {
+export function WorkflowActions({ workflow }: { workflow: WorkflowView }) {
+  const { name, paused, schedule, triggers = [] } = workflow;
   const [open, setOpen] = useState<"start" | "pause" | "backfill">();
   const [note, setNote] = useState("");
   const mayChange = useCan("author");
@@ -30,7 +31,7 @@ export function WorkflowActions({ workflow: { name, paused, schedule, triggers =
         Run…
       </Button>
       {open === "start" && <StartForm workflow={name} onClose={close} />}
-      {open === "backfill" && <BackfillForm workflow={name} onClose={close} />}
+      {open === "backfill" && <BackfillForm workflow={workflow} onClose={close} />}
       {open === "pause" && (
         <Confirm
           title={`Pause ${name}`}

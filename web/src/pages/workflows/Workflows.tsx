@@ -8,6 +8,8 @@ import { Empty } from "../../parts/Empty";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { RunBars } from "../../parts/RunBars";
+import { RunTime } from "../../parts/RunTime";
+import { SearchField } from "../../parts/SearchField";
 import { StateChip } from "../../parts/StateChip";
 import { type Column, Table, listOf } from "../../parts/Table";
 import { Duration, Time } from "../../parts/Time";
@@ -63,16 +65,7 @@ export default function Workflows() {
     <Page
       title="Workflows"
       className="workflows"
-      actions={
-        <input
-          type="search"
-          className="search short"
-          placeholder="Find a workflow"
-          aria-label="Find a workflow"
-          value={search}
-          onChange={(event) => setSearch(event.target.value)}
-        />
-      }
+      actions={<SearchField label="Find a workflow" className="search short" value={search} onChange={setSearch} />}
     >
       {query.error && <Problem error={query.error} />}
       {!query.error && runs.isError && <Problem error={runs.error} />}
@@ -139,6 +132,11 @@ function LastResult({ workflow: { recent = [], problem, paused } }: { workflow: 
       <span className="soft">
         {run.finished_at ? <Time at={run.finished_at} /> : <Duration from={run.started_at} />}
       </span>
+      {run.time && (
+        <small className="muted cut">
+          for <RunTime time={run.time} />
+        </small>
+      )}
     </Link>
   );
 }

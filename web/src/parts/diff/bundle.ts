@@ -5,8 +5,8 @@ import { unpack } from "./tar";
 /** All files are in the memory of the page. */
 const MAX_BYTES = 256 * 2 ** 20;
 
-/** The run or the registered workflow that has a bundle. The coordinator sends the bundle if the user may see its holder. */
-export type Holder = { run: string } | { workflow: string };
+/** The run, the registered workflow or the version (`NAME/ID`) that has a bundle. The coordinator sends the bundle if the user may see its holder. */
+export type Holder = { run: string } | { workflow: string } | { version: string };
 
 /** Returns the files of a bundle by their paths, and none without a digest. Refuses a large project before its download. */
 export async function readBundle(

@@ -1,12 +1,15 @@
 // Writes a definition for people: a block for each node, and a line for each setting.
 import type { Definition, Node, Step } from "../../api/schema";
 import { formatBytes, formatCpus } from "../amounts";
-import { AS_PYTHON, isInherited, isInternalProgram, isInternalVariable, workdirOf } from "../internals";
+import { argvOf } from "../command";
+import { AS_PYTHON, isInherited, isInternalProgram, pathsOf } from "../internals";
 import { joinWords } from "../shell";
 import { fileOf, isObject } from "../values";
 
 /** The fields whose numbers are positions of nodes. A new step shifts them, so the text has names instead. */
 const CHILDREN = ["sequence", "branches", "children", "body", "then", "otherwise"];
+/** The fields of a step that get no line. Its name is the heading of its block. */
+const HIDDEN = new Set(["name", "kind", "flavour", "options", "image", "dynamic", "used_again"]);
 const SHORT_DIGEST = "sha256:".length + 12;
 
 /** Returns what the user has written, without the internals of Meson. */
@@ -34,20 +37,18 @@ const nameOf = (node?: Node): string =>
   node && "step" in node.kind ? node.kind.step.name : Object.keys(node?.kind ?? {}).join();
 
 function settingsOf(step: Step): object {
-  const { kind, env = {}, inputs = {}, resources, ...others } = step;
-  const { paths, keep, checkpoint, isInPlace } = workdirOf(step);
+  const { env, inputs = {}, resources, workdir, ...others } = step;
+  const paths = pathsOf(step);
   const given = Object.entries(inputs).filter(([name]) => !isInherited(name));
   return {
-    ...programOf(kind),
-    ...others,
+    ...programOf(step),
+    ...Object.fromEntries(Object.entries(others).filter(([name]) => !HIDDEN.has(name))),
     resources: resources && formatResources(resources),
-    name: undefined,
-    flavour: undefined,
-    env: Object.fromEntries(Object.entries(env).filter(([name]) => !isInternalVariable(name))),
+    env,
     inputs: Object.fromEntries(given.map(([name, value]) => [paths.get(name) ?? name, constantOf(value)])),
-    keep: keep.length > 0 ? keep : undefined,
-    checkpoint,
-    in_place: isInPlace || undefined,
+    keep: workdir?.keep,
+    checkpoint: workdir?.checkpoint ?? undefined,
+    in_place: workdir?.in_place ? true : undefined,
   };
 }
 
@@ -70,13 +71,17 @@ function constantOf(template: string): unknown {
   }
 }
 
-function programOf(kind: Step["kind"]): object {
+function programOf(step: Step): object {
+  const { kind } = step;
   if (typeof kind !== "object") return { kind };
   if ("workflow" in kind) return { ...kind.workflow, definition: describeDefinition(kind.workflow.definition) };
   if (!("command" in kind)) return kind;
-  if ("shell" in kind.command) return isInternalProgram(kind.command.shell) ? {} : { command: kind.command.shell };
-  const { argv } = kind.command;
-  return isInternalProgram(argv.join(" "))
+  const [{ command }, argv] = [kind, argvOf(step)];
+  if ("shell" in command) return { command: command.shell };
+  if ("function" in command) return { function: command.function.target };
+  if ("install" in command) return { install: { ...command.install, source: undefined } };
+  if ("external" in command) return command;
+  return isInternalProgram(command)
     ? { function: argv.find((word) => /^[\w./-]+:[\w.]+$/.test(word)) }
     : { command: joinWords(argv.map((word) => word.replace(new RegExp(AS_PYTHON, "g"), "$1"))) };
 }

@@ -1,6 +1,7 @@
 import { type FormEvent, type KeyboardEvent, type ReactNode, memo, useEffect, useRef, useState } from "react";
 import { Button } from "../Button";
 import { Problem } from "../Problem";
+import { SearchField } from "../SearchField";
 import { save } from "../save";
 import { type LogId, logUrl, mergedOf } from "./read";
 import { useFind } from "./useFind";
@@ -55,15 +56,7 @@ export function Log({ task, stream, live, children }: Props) {
     <div className="log" onKeyDown={onKeyDown}>
       <form className="bar" role="search" onSubmit={findNext}>
         {children}
-        <input
-          ref={field}
-          type="search"
-          className="search"
-          placeholder="Find in the log"
-          aria-label="Find in the log"
-          value={query}
-          onChange={(event) => setQuery(event.target.value)}
-        />
+        <SearchField ref={field} label="Find in the log" value={query} onChange={setQuery} />
         <span className="muted" role="status">
           {status}
         </span>

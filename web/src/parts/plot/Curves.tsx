@@ -1,6 +1,7 @@
 import { type ReactNode, useMemo, useState } from "react";
 import { Button } from "../Button";
 import { FileName } from "../FileName";
+import { SearchField } from "../SearchField";
 import { formatCount, formatDigits } from "../amounts";
 import { useUrlValue } from "../url";
 import { CurveChart } from "./CurveChart";
@@ -45,13 +46,11 @@ export function Curves({ lines, isLog, children, ...linked }: Props): ReactNode 
     <div className="curves">
       <div className="tools">
         {all.length > FIRST_CHARTS && (
-          <input
-            type="search"
-            className="search"
-            aria-label="Filter metrics"
+          <SearchField
+            label="Filter metrics"
             placeholder={`Filter ${all.length} metrics`}
             value={filter}
-            onChange={(event) => setFilter(event.target.value)}
+            onChange={setFilter}
           />
         )}
         {children}

@@ -1,4 +1,5 @@
 import type { TopLevelSpec } from "vega-lite";
+import { isObject } from "../values";
 
 type Json = Record<string, unknown>;
 
@@ -11,10 +12,6 @@ export function readSpec(text: string, width: number): TopLevelSpec {
   const isSingle = ("mark" in spec || "layer" in spec) && !hasFacets(spec);
   const fit = isSingle && !("width" in spec) ? { width, autosize: { type: "fit", contains: "padding" } } : {};
   return { ...fit, ...spec } as TopLevelSpec;
-}
-
-function isObject(value: unknown): value is Json {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function hasFacets({ encoding }: Json): boolean {

@@ -1,4 +1,4 @@
-import { type FormEvent, useState } from "react";
+import { type FormEvent, type KeyboardEvent, useState } from "react";
 import { useLocation } from "wouter";
 import type { Param, RunDetail } from "../../api/schema";
 import { Button } from "../Button";
@@ -6,13 +6,15 @@ import { Dialog } from "../Dialog";
 import { Problem } from "../Problem";
 import { formatValue } from "../Json";
 import { withoutTags } from "../values";
-import { parseParam } from "./parseParam";
+import { Kept } from "./Kept";
+import { NO_OPTIONS, StartOptions } from "./StartOptions";
+import { choicesOf, parseParam } from "./parseParam";
 import { useStart } from "./useStart";
 import "./start.css";
 
 interface Props {
   workflow: string;
-  /** The run to repeat. The new one gets its code, and its values fill the form. */
+  /** The run to repeat. Its values fill the form. */
   again?: RunDetail;
   onClose: () => void;
 }
@@ -22,57 +24,63 @@ export function StartForm({ workflow, again, onClose }: Props) {
   const [, navigate] = useLocation();
   const [wrong, setWrong] = useState<Record<string, string>>({});
   const [wantsNewest, setWantsNewest] = useState(false);
-  const { definition, newest, start, isPending, error } = useStart(workflow, wantsNewest ? undefined : again, (id) => {
+  const [options, setOptions] = useState(NO_OPTIONS);
+  const { definition, earlier, newest, start, isPending, error } = useStart(workflow, again, wantsNewest, (id) => {
     onClose();
     navigate(`/runs/${id}`);
   });
 
-  const values = again?.params ?? {};
-  const params = definition?.params ?? [];
+  const values = earlier ?? {};
+  const params = (earlier && definition?.params) ?? [];
   const command = wantsNewest ? undefined : again?.tags?.command;
   const submit = (event: FormEvent<HTMLFormElement>) => {
     event.preventDefault();
-    const form = new FormData(event.currentTarget);
     const given: Record<string, unknown> = {};
     const mistakes: Record<string, string> = {};
     for (const param of params) {
-      const text = String(form.get(param.name) ?? "");
-      const isUnchanged = param.declared && text !== "" && text === initialText(param, values[param.name]);
-      const parsed = isUnchanged ? { value: values[param.name] ?? undefined } : parseParam(param, text);
+      const text = (event.currentTarget.elements.namedItem(param.name) as HTMLTextAreaElement).value;
+      const hasValue = param.name in values || param.default !== undefined || param.optional;
+      // Without a value, the coordinator takes the one that the earlier run was given, or else the default.
+      if (hasValue && text === initialText(param, values[param.name])) continue;
+      const parsed = parseParam(param, text);
       if ("mistake" in parsed) mistakes[param.name] = parsed.mistake;
       else if (parsed.value !== undefined) given[param.name] = parsed.value;
     }
     setWrong(mistakes);
     const [first] = Object.keys(mistakes);
     if (first) (event.currentTarget.elements.namedItem(first) as HTMLElement).focus();
-    else start(given, form.has("force:"));
+    else start(given, options);
   };
 
   return (
-    <Dialog title={<>Run {workflow}</>} onClose={onClose}>
+    <Dialog title={`Run ${workflow}${again ? " again" : ""}`} onClose={onClose}>
       <form onSubmit={submit} noValidate className="start">
         <div className="content">
           {definition?.doc && <p className="soft">{definition.doc}</p>}
+          {again && <Kept run={again} version={wantsNewest ? newest : undefined} isForced={options.force} />}
           {command && <code>{command}</code>}
           {params.map((param) => (
-            <Field key={param.name} param={param} value={values[param.name]} mistake={wrong[param.name]} />
+            <Field
+              key={param.name}
+              param={param}
+              value={values[param.name]}
+              mistake={wrong[param.name]}
+              hasOtherCode={wantsNewest}
+            />
           ))}
           {definition && !command && params.length === 0 && <p className="muted">This workflow has no parameters.</p>}
-          {/* Names of parameters have no colon. */}
-          <label className="check">
-            <input type="checkbox" name="force:" /> Run all steps, even if their artifacts exist
-          </label>
+          <StartOptions value={options} onChange={setOptions} hasTrigger={typeof again?.version === "number"} />
           {again && newest !== undefined && newest !== again.version && (
-            <label className="check">
-              <input type="checkbox" checked={wantsNewest} onChange={(it) => setWantsNewest(it.target.checked)} /> Use
-              the deployed version {newest} instead of the code of this run
+            <label className="soft">
+              <input type="checkbox" checked={wantsNewest} onChange={(it) => setWantsNewest(it.target.checked)} />
+              Use the deployed version {newest} instead of the code of this run
             </label>
           )}
           {Boolean(error) && <Problem error={error} />}
         </div>
         <footer>
           <Button onClick={onClose}>Back</Button>
-          <Button type="submit" look="primary" busy={isPending || !definition}>
+          <Button type="submit" look="primary" busy={isPending || !definition || !earlier}>
             Start the run
           </Button>
         </footer>
@@ -85,18 +93,33 @@ interface FieldProps {
   param: Param;
   value: unknown;
   mistake?: string;
+  /** Whether the parameter is of other code than the value, so that its default can replace the value. */
+  hasOtherCode: boolean;
 }
 
 function initialText(param: Param, value: unknown): string {
-  const initial = value ?? param.default;
-  return initial === undefined ? "" : formatValue(param.declared ? withoutTags(initial) : initial);
+  const initial = withoutTags(value === undefined ? param.default : value);
+  if (initial === undefined || initial === null) return "";
+  const choice = choicesOf(param)?.find(([, it]) => formatValue(withoutTags(it)) === formatValue(initial));
+  // A text area has no other ends of lines.
+  return choice?.[0] ?? formatValue(initial).replace(/\r\n?/g, "\n");
 }
 
-function Field({ param, value, mistake }: FieldProps) {
+/** Enter starts the run while a field has one line. Shift and Enter adds a line. */
+function submitAtEnter(event: KeyboardEvent<HTMLTextAreaElement>) {
+  const { value, form } = event.currentTarget;
+  if (event.key !== "Enter" || event.shiftKey || event.nativeEvent.isComposing || value.includes("\n")) return;
+  event.preventDefault();
+  form?.requestSubmit();
+}
+
+function Field({ param, value, mistake, hasOtherCode }: FieldProps) {
   const { name, type, doc, default: preset, optional, declared } = param;
   const label = declared?.name ?? type;
   const isRequired = preset === undefined && !optional;
   const text = initialText(param, value);
+  const presetText = initialText(param, undefined);
+  const choices = choicesOf(param)?.map(([choice]) => choice);
   const shared = {
     name,
     defaultValue: text,
@@ -108,21 +131,33 @@ function Field({ param, value, mistake }: FieldProps) {
     <div className="param">
       <label>
         <b>{name}</b> <span className="muted">{isRequired ? `${label}, required` : label}</span>
-        {type === "bool" ? (
+        {choices ? (
           <select {...shared}>
-            {isRequired && <option value="">choose…</option>}
-            <option>true</option>
-            <option>false</option>
+            {(isRequired || optional) && <option value="">{optional ? "none" : "choose…"}</option>}
+            {[...new Set([...choices, text])].filter(Boolean).map((it) => (
+              <option key={it}>{it}</option>
+            ))}
           </select>
-        ) : type === "list" || type === "any" ? (
-          <textarea {...shared} rows={Math.min(6, text.split("\n").length + 1)} spellCheck={false} />
+        ) : type === "int" || type === "float" ? (
+          <input {...shared} inputMode="decimal" autoComplete="off" spellCheck={false} />
         ) : (
-          <input {...shared} inputMode={type === "string" ? "text" : "decimal"} autoComplete="off" spellCheck={false} />
+          <textarea
+            {...shared}
+            rows={Math.min(8, text.split("\n").length)}
+            spellCheck={false}
+            onKeyDown={submitAtEnter}
+          />
         )}
       </label>
       <p id={`${name}-help`}>
         {mistake && <span className="error">{mistake} </span>}
         <span className="muted">{doc}</span>
+        {hasOtherCode && !isRequired && presetText !== text && (
+          <span className="soft">
+            {" "}
+            If the earlier run used its default, an unchanged field gets the new default: {presetText || "none"}
+          </span>
+        )}
       </p>
     </div>
   );

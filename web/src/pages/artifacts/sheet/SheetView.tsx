@@ -2,6 +2,7 @@ import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { type ReactNode, useState } from "react";
 import { Button } from "../../../parts/Button";
 import { Problem } from "../../../parts/Problem";
+import { SearchField } from "../../../parts/SearchField";
 import { formatCount, formatPlural } from "../../../parts/amounts";
 import type { Content } from "../content";
 import type { Source } from "../source";
@@ -89,14 +90,7 @@ function ColumnChoice({ sheet: { matchCount }, wanted: { search, first }, onChan
   );
   return (
     <>
-      <input
-        type="search"
-        className="search"
-        placeholder="Find a column"
-        aria-label="Find a column"
-        value={search}
-        onChange={(event) => onChange({ search: event.target.value, first: 0 })}
-      />
+      <SearchField label="Find a column" value={search} onChange={(search) => onChange({ search, first: 0 })} />
       <span className="turn">
         <span className="muted num" role="status">
           {matchCount === 0

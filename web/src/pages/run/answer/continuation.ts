@@ -1,10 +1,10 @@
 import type { Definition, RunDetail, Step } from "../../../api/schema";
 import { formatValue } from "../../../parts/Json";
+import { argvOf, commandOf } from "../../../parts/command";
 import { isFunction } from "../../../parts/dynamic";
-import { workdirOf } from "../../../parts/internals";
 import { joinWords } from "../../../parts/shell";
 import { fileOf, withoutTags } from "../../../parts/values";
-import { argvOf, stepNamed } from "../../step/place";
+import { stepNamed } from "../../step/place";
 
 type Run = Pick<RunDetail, "id" | "workflow" | "tags" | "params" | "steps">;
 
@@ -17,10 +17,11 @@ export interface Continuation {
 /** Returns the `mesonctl run --from` for a run. */
 export function continuationOf(run: Run, definition: Definition): Continuation {
   const find = (step?: { name: string }) => step && stepNamed(definition, step.name);
-  const script = run.tags?.command ? find(run.steps.find(({ kind }) => kind === "script")) : undefined;
+  const script = run.tags?.command ? find(run.steps.find(({ program }) => program === "script")) : undefined;
   if (script) return ofCommand(run, script);
 
-  const file = argvOf(find(run.steps.find(isFunction))).find((word) => /\.py:\w+$/.test(word));
+  const caller = commandOf(find(run.steps.find(isFunction)));
+  const file = caller && "function" in caller ? /.*\.py:\w+$/.exec(caller.function.target)?.[0] : undefined;
   const params = Object.entries(run.params).filter(
     ([name, value]) =>
       JSON.stringify(value) !== JSON.stringify(definition.params?.find((it) => it.name === name)?.default),
@@ -41,11 +42,11 @@ export function continuationOf(run: Run, definition: Definition): Continuation {
 
 /** The tag `command` can be cut, and can be any text. So the words come from the step. */
 function ofCommand(run: Run, step: Step): Continuation {
-  const { paths, checkpoint, isInPlace } = workdirOf(step);
-  const flags = [...paths.values()].flatMap((path) => ["--data", path]);
+  const { data = {}, checkpoint, in_place } = step.workdir ?? {};
+  const flags = Object.keys(data).flatMap((path) => ["--data", path]);
   if (checkpoint) flags.push("--checkpoint", checkpoint);
-  if (isInPlace) flags.push("--in-place");
-  if (step.env?.MESON_RESUMES) flags.push("--resume", "--keep-checkpoints");
+  if (in_place) flags.push("--in-place");
+  if (step.options?.resumes) flags.push("--resume", "--keep-checkpoints");
   // A search adds its flags as expressions.
   const words = argvOf(step)
     .filter((word) => !/(?<!\$)\$\{\{/.test(word))

@@ -89,7 +89,7 @@ function Row({ run, definition, call, onOpen }: RowProps) {
   const step = run.steps.find(({ name }) => name === call.step);
   const { look, mark, label } =
     view && step
-      ? statusOf({ ...view, state: stepState({ ...view, kind: step.kind }) }, hasEnded(run, step))
+      ? statusOf({ ...view, state: stepState({ ...view, program: step.program }) }, hasEnded(run, step))
       : stateOf("waiting");
   const given = formatArguments(view?.items ?? {}, stepNamed(definition, call.step));
   const ms = view?.started_at && view.finished_at ? durationMs(view) : Infinity;

@@ -2,8 +2,14 @@ import { expect, test } from "vitest";
 import { errorLine, formatArguments } from "./format";
 
 test("a program shows its command line and its data", () => {
-  const env = { MESON_WORKDIR: '{"data": {"data/raw": "linked_data_0"}}' };
-  const step = { name: "fit", env, kind: { command: { argv: ["fit.sh", "--lr=${{ call.word }}"] } } };
+  const workdir = {
+    data: { "data/raw": "linked_data_0" },
+    keep: [],
+    checkpoint: null,
+    in_place: null,
+    needs_files: false,
+  };
+  const step = { name: "fit", workdir, kind: { command: { script: { argv: ["fit.sh", "--lr=${{ call.word }}"] } } } };
   expect(formatArguments({ earlier_files: [], linked_data_0: 1, word: 3 }, step)).toBe("fit.sh --lr=3, data/raw=1");
 });
 

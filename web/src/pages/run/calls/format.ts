@@ -1,15 +1,15 @@
 import type { IterationView, Step } from "../../../api/schema";
-import { isInherited, workdirOf } from "../../../parts/internals";
+import { argvOf } from "../../../parts/command";
+import { isInherited, pathsOf } from "../../../parts/internals";
 import { formatReadable, resultOf } from "../../../parts/values";
 import { PLACE_OF_ERROR } from "../../step/Why";
-import { argvOf } from "../../step/place";
 
 const ARGUMENT = /\$\{\{ (?:call\.)?(\w+) \}\}/g;
 
 /** Formats the arguments of a call. A program has its command line, and then its data. */
 export function formatArguments(items: IterationView["items"], step: Step | undefined): string {
-  const { paths } = workdirOf(step ?? {});
-  const template = argvOf(step).includes("meson.call") ? "" : argvOf(step).join(" ");
+  const paths = pathsOf(step);
+  const template = argvOf(step).join(" ");
   const used = [...template.matchAll(ARGUMENT)].map(([, name]) => name);
   const command = template.replace(ARGUMENT, (all, name: string) =>
     name in items ? formatReadable(items[name]) : all,

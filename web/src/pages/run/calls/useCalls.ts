@@ -1,6 +1,7 @@
 import { type UseQueryResult, keepPreviousData, useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { client, errorOf } from "../../../api/client";
+import { readIterations } from "../../../api/iterations";
 import type { IterationView } from "../../../api/schema";
 import { before } from "../../step/place";
 import { type Call, CallOrder, rangesOf } from "./order";
@@ -49,8 +50,6 @@ export function useCalls(run: string, wanted: number, onlyFailed: boolean): UseQ
 
 async function readRange(run: string, calls: Call[], signal: AbortSignal): Promise<CallRow[]> {
   const { step, iteration } = calls[0]!;
-  const params = { path: { run, step }, query: { after: before(iteration), limit: calls.length } };
-  const { data, error } = await client.GET("/v1/runs/{run}/steps/{step}/iterations", { params, signal });
-  if (!data) throw errorOf(error);
-  return calls.map((call) => ({ ...call, view: data.items.find((it) => it.iteration === call.iteration) }));
+  const items = await readIterations(run, step, { after: before(iteration), limit: calls.length }, signal);
+  return calls.map((call) => ({ ...call, view: items.find((it) => it.iteration === call.iteration) }));
 }

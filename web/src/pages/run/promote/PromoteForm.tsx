@@ -1,4 +1,4 @@
-import { useMutation } from "@tanstack/react-query";
+import { useMutation, useQueryClient } from "@tanstack/react-query";
 import { type ReactNode, useId, useState } from "react";
 import { useLocation } from "wouter";
 import { api, client, errorOf } from "../../../api/client";
@@ -8,6 +8,7 @@ import { Confirm } from "../../../parts/Dialog";
 import { Problem } from "../../../parts/Problem";
 import { toast } from "../../../parts/Toast";
 import type { StoredFile } from "../../../parts/values";
+import type { Promoted } from "./promoted";
 import { type Result, commandFor, versionOf } from "./results";
 
 /** The server checks this too, but only after the version is registered. */
@@ -29,35 +30,49 @@ async function promote(run: RunDetail, alias: string, { step, execution }: Resul
   return `/artifacts/${name}?version=${id}`;
 }
 
+/** Lets the alias name the version that the run has promoted. Returns the page of the version. */
+async function promoteAgain({ id, owner }: RunDetail, alias: string): Promise<string> {
+  const { data, error } = await client.PUT("/v1/aliases/{alias}", { params: { path: { alias } }, body: { id, owner } });
+  if (error) throw errorOf(error);
+  return `/artifacts/${alias.split("@")[0]}?${new URLSearchParams({ version: data.id })}`;
+}
+
 interface Props {
   run: RunDetail;
   /** At least one. */
-  results: Result[];
+  results: (Promoted | Result)[];
   onClose: () => void;
 }
 
 export function PromoteForm({ run, results, onClose }: Props): ReactNode {
   const [result, setResult] = useState(results[0]!);
-  const [alias, setAlias] = useState(`${run.workflow}@champion`);
+  const [alias, setAlias] = useState("alias" in result ? result.alias : `${run.workflow}@champion`);
   const [, navigate] = useLocation();
   const list = useId();
+  const queries = useQueryClient();
   const aliases = api.useQuery("get", "/v1/aliases").data?.filter(({ owner }) => owner === run.owner);
   const present = aliases?.find((it) => it.alias === alias)?.history[0]?.id;
   const { mutate, reset, error, isPending } = useMutation({
-    mutationFn: (file: StoredFile) => promote(run, alias, result, file),
+    mutationFn: () => ("alias" in result ? promoteAgain(run, alias) : promote(run, alias, result, result.file!)),
     meta: { showsErrors: true },
-    onSuccess: (page) => {
+    onSuccess: async (page) => {
+      await queries.invalidateQueries({ queryKey: ["get", "/v1/aliases"] });
       toast(`${alias} now names ${result.label}`);
       navigate(page);
     },
   });
-  const { file } = result;
+  const isValue = !("alias" in result) && !result.file;
+  const isLive = "alias" in result && present !== undefined && present === result.id;
+  const choose = (chosen: Promoted | Result): void => {
+    setResult(chosen);
+    if ("alias" in chosen) setAlias(chosen.alias);
+  };
   return (
     <Confirm
       title="Promote a result"
-      action={file && "Promote"}
+      action={isValue || isLive ? undefined : "Promote"}
       busy={isPending}
-      onConfirm={() => file && mutate(file)}
+      onConfirm={() => !isValue && !isLive && mutate()}
       onClose={onClose}
     >
       <div className="form" onChange={() => reset()}>
@@ -66,7 +81,7 @@ export function PromoteForm({ run, results, onClose }: Props): ReactNode {
           <select
             className="field"
             value={result.label}
-            onChange={({ target }) => setResult(results[target.selectedIndex]!)}
+            onChange={({ target }) => choose(results[target.selectedIndex]!)}
           >
             {results.map(({ label }) => (
               <option key={label}>{label}</option>
@@ -90,7 +105,12 @@ export function PromoteForm({ run, results, onClose }: Props): ReactNode {
             <option key={alias} value={alias} />
           ))}
         </datalist>
-        <p className="soft">
+        {isLive && (
+          <p className="soft">
+            The alias already names this version, <code>{present}</code>.
+          </p>
+        )}
+        <p className="soft" hidden={isLive}>
           {present && (
             <>
               This result replaces <code>{present}</code>.{" "}
@@ -98,7 +118,7 @@ export function PromoteForm({ run, results, onClose }: Props): ReactNode {
           )}
           Later steps get this version, and workflows with a trigger on the alias start.
         </p>
-        {!file && (
+        {isValue && (
           <>
             <p>Python must store this result together with its code. Promote it in your terminal:</p>
             <Command text={commandFor(run.id, alias, result)} />

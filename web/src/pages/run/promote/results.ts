@@ -1,11 +1,11 @@
 // A version must equal the one that `promote` in sdk/python/src/meson/_client/aliases.py makes of the same result.
-import type { Definition, RunDetail, StepView } from "../../../api/schema";
+import type { Definition, Program, RunDetail, StepView } from "../../../api/schema";
 import { joinWords } from "../../../parts/shell";
 import { type StoredFile, fileOf } from "../../../parts/values";
 import type { Execution } from "../../step/place";
 
-const WITHOUT_RESULT = ["approval", "wait_for", "alias", "promote", "store"];
-const RETURNING = ["return", "dynamic"];
+const WITHOUT_RESULT: (Program | undefined)[] = ["approval", "wait_for", "alias", "promote", "store", "install"];
+const RETURNING: (Program | undefined)[] = ["return", "dynamic"];
 
 /** An output that an alias can name. */
 export interface Result {
@@ -32,8 +32,7 @@ export function resultsOf(
   const others = steps.filter((step) => step !== opened?.step && !step.iterations && !step.round).reverse();
   const sources: Source[] = others.map((step) => ({ step, execution: { ...step, items: {} } }));
   const results = sources.concat(opened ?? []).flatMap(({ step, execution }) => {
-    if (step.name.startsWith("python_environment")) return [];
-    if (WITHOUT_RESULT.includes(step.kind) || !["succeeded", "memoized"].includes(execution.state)) return [];
+    if (WITHOUT_RESULT.includes(step.program) || !["succeeded", "memoized"].includes(execution.state)) return [];
     const outputs = Object.entries(execution.outputs).filter(
       ([name, value]) => !name.startsWith("$") && value !== null,
     );
@@ -44,7 +43,7 @@ export function resultsOf(
     });
   });
   const rank = ({ step }: Result) =>
-    opened?.isChosen && step === opened.step ? 0 : RETURNING.includes(step.kind) ? 1 : 2;
+    opened?.isChosen && step === opened.step ? 0 : RETURNING.includes(step.program) ? 1 : 2;
   return results.sort((a, b) => rank(a) - rank(b) || Number(!a.file) - Number(!b.file));
 }
 
