@@ -1,64 +1,91 @@
-"""The workflow of recommendations.star, in Python: `mesonctl run recommendations.py --param ratings=…`."""
+"""A nightly job: trains on the ratings of a day, promotes a better model, and recommends with the champion.
+
+docs/guides/nightly.md shows how to operate it. `python3 recommendations.py RATINGS OUT` deploys it.
+"""
 
 from __future__ import annotations
 
+import csv
+import math
+import os
+import sys
+from collections import defaultdict
+from datetime import date
+from pathlib import Path
 from typing import Annotated
 
-import steps
+import meson
 
-from meson import artifact, docker, for_each, hive, parallel, r, repeat, sequence, spark, step, workflow
+CHAMPION = "recommender@champion"
+# Ratings of the average that each movie gets in addition to its own. They damp movies with few ratings.
+DAMPING = 5
 
-# The data is small, so a fast start of the JVM matters more than its optimizations.
-SMALL = {
-    "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
-    "spark.sql.shuffle.partitions": "1",
-    "spark.log.level": "WARN",
-}
-JVM = {"cpus": 1, "mem": "1g"}
-
-wrangle = step(outputs=["ratings", "regions"])(steps.wrangle)
-check_all = step(name="check_all", outputs=["score"])(steps.check)
-check_one = step(name="check_one", outputs=["score"])(steps.check_regional)
-select = step(outputs=["winner", "scores", "model"])(steps.select)
-validate = step(name="validate", outputs=["stable"])(steps.is_stable)
+# The expected rating of each movie.
+Model = dict[str, float]
 
 
-@workflow(name="recommendations-python")
-def recommendations(
-    ratings: Annotated[str, "file with lines like user::movie::rating::time"],
-    cohort: Annotated[str, "month to train on"] = "2026-11",
-) -> None:
-    """Trains a global and several regional recommendation models, and publishes the best when it is stable."""
-    with repeat(max_rounds=3) as loop:
-        users = hive("cohort.sql", name="get_users", outputs=["users"], conf=SMALL, resources=JVM)
-        split, regions = wrangle(users, ratings)
-        with parallel():
-            with sequence():
-                model = spark(
-                    "train_global.py",
-                    [split, loop.round],
-                    name="train_all",
-                    version="3.5",
-                    conf=SMALL,
-                    resources=JVM,
-                    produces=artifact("global_model", id="global-${{ params.cohort }}-${{ round }}"),
-                )
-                everywhere = check_all(model, split)
-            with for_each(region=regions, max_parallel=8) as region:
-                rmse, regional_model = r(
-                    call="train_regional.R:train",
-                    name="train_one",
-                    inputs={"ratings": split},
-                    outputs=["rmse", "model"],
-                    retries=3,
-                )
-                regional = check_one(region, rmse, split)
-        winner, scores, best = select(everywhere, regional, model, regional_model)
-        loop.until(validate(everywhere))
-    docker(
-        "model-publisher",
-        [winner, cohort],
-        name="publish",
-        inputs={"model": best, "scores": scores},
-        produces=artifact("published_model", id="published-${{ params.cohort }}"),
-    )
+def read(ratings: Path, *, held_out: bool) -> list[tuple[str, float]]:
+    """Returns movies with ratings. Each fifth row is held out, to compare models."""
+    rows: list[dict[str, str]] = []
+    for part in sorted(ratings.glob("*.csv")):
+        with part.open(newline="") as file:
+            rows += csv.DictReader(file)
+    return [(it["movie"], float(it["rating"])) for number, it in enumerate(rows) if (number % 5 == 0) == held_out]
+
+
+def error_of(model: Model, ratings: Path) -> float:
+    """Returns the root of the mean squared error."""
+    usual = sum(model.values()) / len(model)
+    squares = [(model.get(movie, usual) - rating) ** 2 for movie, rating in read(ratings, held_out=True)]
+    return math.sqrt(sum(squares) / len(squares))
+
+
+@meson.step
+def train(ratings: Path) -> Model:
+    rows, by_movie = read(ratings, held_out=False), defaultdict(list)
+    for movie, rating in rows:
+        by_movie[movie].append(rating)
+    usual = sum(rating for _, rating in rows) / len(rows)
+    model = {movie: (sum(own) + DAMPING * usual) / (len(own) + DAMPING) for movie, own in by_movie.items()}
+    meson.log(step=1, error=error_of(model, ratings))
+    return model
+
+
+@meson.step
+def beats(model: Model, champion: Model | None, ratings: Path) -> bool:
+    return champion is None or error_of(model, ratings) < error_of(champion, ratings)
+
+
+@meson.step(retries=3, retry_delay="1m")
+def recommend(model: Model, day: date, out: str) -> list[str]:
+    """Writes the best movies. The file has the name of the day, so a repeat replaces it."""
+    best = sorted(model, key=lambda movie: (-model[movie], movie))[:3]
+    file = Path(out, f"{day}.txt")
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.with_suffix(".part").write_text("\n".join(best) + "\n")
+    file.with_suffix(".part").replace(file)
+    return best
+
+
+@meson.workflow(schedule=meson.cron("30 0 * * *", timezone="Europe/Berlin", overlap="queue"))
+def nightly(
+    ratings: Annotated[str, "folder with a folder day=YYYY-MM-DD for each day"] = "/data/ratings",
+    out: Annotated[str, "folder for the recommendations"] = "/data/recommendations",
+    review: Annotated[bool, "ask a person before each promotion"] = False,
+) -> list[str]:
+    """Trains on the ratings of the day, and recommends movies with the best model so far."""
+    day = meson.scheduled_at().date()
+    data = meson.external(meson.text(ratings, "/day=", day), wait="6h", marker="_SUCCESS")
+    model = train(data)
+    with meson.when(beats(model, meson.alias(CHAMPION), data)):
+        with meson.when(review):
+            # A rejection would fail the run. With "keep", the night still gets its recommendations.
+            choice = meson.approval("Promote the new model?", choices=["promote", "keep"], name="decide")["choice"]
+        with meson.when(choice != "keep"):
+            meson.promote(model, CHAMPION)
+    return recommend(meson.alias(CHAMPION, name="live"), day, out)
+
+
+if __name__ == "__main__":
+    source, target = map(os.path.abspath, sys.argv[1:])
+    print(nightly.deploy(params={"ratings": source, "out": target}))
