@@ -44,7 +44,7 @@ impl Process {
     ///
     /// * It lasts as long as the `sleep` in its command.
     /// * It fails if the parameter `fails` is true, and uses as many MiB as the parameter `mib`.
-    /// * The output `by` is the id of its task. Its artifacts have the [`digest`] of its run.
+    /// * The output `by` is the id of its task, and `large` repeats it. Its artifacts have the [`digest`] of its run.
     pub(super) fn of(spec: &LaunchSpec) -> Self {
         let task = spec.task.clone();
         let ms = 1 + sleep_ms(&spec.kind).unwrap_or_default();
@@ -118,6 +118,7 @@ fn sleep_ms(kind: &LaunchKind) -> Option<u64> {
 
 fn output(name: &str, task: &TaskId) -> Value {
     match name {
+        "large" => json!(task.to_string().repeat(100)),
         "heads" => json!(false),
         "parts" => json!(["a", "b", "c", "d"]),
         "own" => json!(task.path.0.last()),

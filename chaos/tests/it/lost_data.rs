@@ -141,8 +141,13 @@ async fn node_with_lost_or_old_data_repairs_itself() {
         !refused.status.success() && said.contains("node 1 is down"),
         "{said}"
     );
-    for command in [&["cluster", "drain", "2"][..], &["cluster", "status"]] {
-        let said = text(&succeeds(&three.urls, command).await);
+    for (command, code) in [
+        (&["cluster", "drain", "2"][..], 3),
+        (&["cluster", "status"], 0),
+    ] {
+        let output = mesonctl(&three.urls, command).await;
+        let said = text(&output);
+        assert_eq!(output.status.code(), Some(code), "{said}");
         let said = Vec::from_iter(said.split_whitespace()).join(" ");
         assert!(
             said.contains("without node 2, shards 0, 1, 2, 3 would lose"),

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::{
     cluster::{alone, rounds, seen},
-    upkeep::{DEADLINE, Three, json},
+    upkeep::{DEADLINE, Three, json, mesonctl},
 };
 
 /// The regions with the number of their node and agent, and the index of their pool.
@@ -165,7 +165,9 @@ async fn global_runs_continue_and_regional_runs_wait() {
 
     // A list has all reachable runs and names the missing region. Programs that do not accept a partial list
     // get an error.
-    let list = json(&three.urls, &["runs"]).await;
+    let printed = mesonctl(&three.urls, &["runs", "--json"]).await;
+    assert_eq!(printed.status.code(), Some(3));
+    let list: Value = serde_json::from_slice(&printed.stdout).expect("JSON");
     let has = |run: &str| {
         let runs = list["items"].as_array().expect("runs");
         runs.iter().any(|item| item["id"] == run)

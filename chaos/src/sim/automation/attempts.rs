@@ -7,8 +7,10 @@ use super::users::{Users, compile, output};
 
 pub(super) async fn story(users: Users) -> Result<String> {
     let definition = compile(
-        "slow = work('sleep 5', outputs = ['by'], unreachable = '1s')
-         workflow(name = 'impatient', flow = slow)",
+        "slow = work('sleep 5', outputs = ['by', 'large'], unreachable = '1s')
+         later = work('sleep 0.2')
+         read = when('slow.large.startsWith(slow.by)', work('true', name = 'read'))
+         workflow(name = 'impatient', flow = slow >> later >> read)",
     )?;
     let mut runs = Vec::new();
     while users.go_on(runs.len()) {
@@ -24,6 +26,9 @@ pub(super) async fn story(users: Users) -> Result<String> {
             by == format!("{run}.slow.{attempts}"),
             "attempt {attempts} has ended with the result of {by}"
         );
+        // The actor keeps no large output in memory, so the condition has read the replica of its leader.
+        let read = ended.steps.last().context("the run has no step")?;
+        ensure!(read.state == "succeeded", "{run} has lost a large output");
         replaced += attempts - 1;
     }
     Ok(format!("{replaced} replaced attempts"))

@@ -7,6 +7,7 @@
 mod attempts;
 mod cache;
 mod calls;
+mod days;
 mod games;
 mod keys;
 mod kills;
@@ -63,6 +64,11 @@ const GAMES: Stories = &[
     ("waste", 15, |it| waste::story(it).boxed_local()),
 ];
 
+/// Are added while the operator changes the groups of shards.
+const BESIDE_NEW_GROUPS: Stories = &[("slow queue", 100, |it| {
+    schedules::slow_queue(it).boxed_local()
+})];
+
 const STORIES: Stories = &[
     ("queue", 40, |it| limits::queue(it).boxed_local()),
     ("limit", 30, |it| limits::shared(it).boxed_local()),
@@ -82,6 +88,7 @@ const STORIES: Stories = &[
     ("kills", 30, |it| kills::story(it).boxed_local()),
     ("refusals", 30, |it| refusals::story(it).boxed_local()),
     ("calls", 30, |it| calls::story(it).boxed_local()),
+    ("days", 25, |it| days::story(it).boxed_local()),
 ];
 
 /// Runs a simulation.
@@ -129,7 +136,9 @@ async fn work(shared: Rc<Shared>, installed: Release, seed: u64, all: Stories) -
         random: StdRng::seed_from_u64(random.random()),
     };
     let mut stories = Vec::new();
-    for &(name, percentage, story) in all {
+    let reshapes = shared.client.directory.lock().task == Task::Reshape;
+    let more = if reshapes { BESIDE_NEW_GROUPS } else { &[] };
+    for &(name, percentage, story) in all.iter().chain(more) {
         let users = Users::new(name, &shared, random.random());
         if random.random_ratio(percentage, 100) {
             stories.push(story(users).map(move |done| done.context(name)));

@@ -54,8 +54,9 @@ pub(super) async fn story(users: Users) -> Result<String> {
 fn delivered(users: &Users) -> BTreeMap<String, BTreeSet<String>> {
     let mut delivered: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for (target, sent) in &users.shared.client.directory.lock().notifications {
-        let (kind, run, owner) = (&sent.kind, &sent.data.run, &sent.data.owner);
-        if run.to_string().starts_with(refusals::WORKFLOW) {
+        let (kind, owner) = (&sent.kind, &sent.data.owner);
+        let run = sent.data.run.as_ref().map_or("no run", |it| it.as_str());
+        if run.starts_with(refusals::WORKFLOW) {
             continue;
         }
         let ids = delivered.entry(format!("{kind} of {run} of {owner} to {target}"));

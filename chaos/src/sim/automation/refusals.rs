@@ -86,7 +86,7 @@ pub(super) async fn story(users: Users) -> Result<String> {
             nodes
                 .notifications
                 .iter()
-                .map(|(_, it)| it.data.run.to_string()),
+                .filter_map(|(_, it)| Some(it.data.run.as_ref()?.to_string())),
         );
         refused
             .iter()

@@ -8,23 +8,31 @@ use meson_protocol::api::RunSummary;
 
 use super::users::{Users, compile, have_ended};
 
-const BEAT: &str = "beat";
 const PERIOD_MS: u64 = 2_000;
 const CLOCKS_APART_MS: u64 = 1_000;
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    let is_queued = users.one_in(2);
+    // A queue is nearly full, so that a time often waits.
+    let (overlap, seconds) = if users.one_in(2) {
+        ("queue", 1.7)
+    } else {
+        ("allow", 0.8)
+    };
+    follow(users, "beat", overlap, seconds).await
+}
+
+/// A time always waits in this queue, so a leader that lacks the new groups looks for the active run.
+pub(super) async fn slow_queue(users: Users) -> Result<String> {
+    follow(users, "tide", "queue", 2.3).await
+}
+
+async fn follow(users: Users, name: &'static str, overlap: &str, seconds: f64) -> Result<String> {
+    let step = format!("{name}_step");
     let version = |jitter_ms: usize| {
-        // A queue is nearly full, so that a time often waits.
-        let (overlap, seconds) = if is_queued {
-            ("queue", "1.7")
-        } else {
-            ("allow", "0.8")
-        };
         compile(&format!(
-            "pulse = work('sleep {seconds}')
+            "{step} = work('sleep {seconds}')
              times = every('{PERIOD_MS}ms', overlap = '{overlap}', catchup = '1d', jitter = '{jitter_ms}ms')
-             workflow(name = '{BEAT}', flow = pulse, schedule = times)"
+             workflow(name = '{name}', flow = {step}, schedule = times)"
         ))
     };
     users.deploy("ml", version(1)?).await;
@@ -38,18 +46,17 @@ pub(super) async fn story(users: Users) -> Result<String> {
     }
     let end = users.now();
     let has_caught_up = |runs: &[RunSummary]| runs.iter().filter_map(time).any(|it| it > end);
-    users.until_runs("the last time", BEAT, has_caught_up).await;
-    users.set_paused(BEAT, true).await;
-    let runs = users.until_runs("the end", BEAT, have_ended).await;
+    users.until_runs("the last time", name, has_caught_up).await;
+    users.set_paused(name, true).await;
+    let runs = users.until_runs("the end", name, have_ended).await;
     for run in &runs {
         ensure!(run.owner == "ml", "{} belongs to {:?}", run.id, run.owner);
         ensure!(run.state == "succeeded", "{} has {}", run.id, run.state);
         ensure!(time(run).is_some(), "{} has no time", run.id);
     }
     check_times(&users, &runs, begin..=end, PERIOD_MS)?;
-    let overlap = users.executions("pulse").into_iter();
-    let mut overlap = overlap.filter(|it| is_queued && it.concurrent.len() > 1);
-    if let Some(execution) = overlap.next() {
+    let mut executions = users.executions(&step).into_iter();
+    if let Some(execution) = executions.find(|it| overlap == "queue" && it.concurrent.len() > 1) {
         anyhow::bail!("queued times overlap: {:?}", execution.concurrent);
     }
     Ok(format!("{} scheduled runs", runs.len()))

@@ -227,6 +227,8 @@ impl Users {
     /// Registers a workflow. Returns whether the first request succeeded.
     pub(super) async fn deploy(&self, owner: Name, definition: Definition) -> bool {
         let request = DeployWorkflow {
+            code: Default::default(),
+            tags: Default::default(),
             definition,
             bundle: None,
             note: String::new(),

@@ -38,7 +38,7 @@ pub(super) fn definition(name: &str) -> Result<Definition> {
         name,
         &format!("name = '{FUNCTION}', retries = 5, outputs = ['result']"),
     )?;
-    step.options.dynamic = true;
+    step.dynamic = Some(meson_core::definition::Dynamic::default());
     let root = NodeId(0);
     let nodes = vec![
         Node {
@@ -71,6 +71,7 @@ fn callee(name: String) -> Result<Callee> {
     ));
     Ok(Callee {
         key: name.clone(),
+        format: meson_core::definition::FORMAT,
         nodes: vec![Node {
             parent: None,
             kind: NodeKind::Step(step),
@@ -86,7 +87,7 @@ pub(super) async fn serve(users: &Users, name: &str, body: &[Statement]) -> Erro
         let new = users.shared.cluster.lock().mesos.executions[seen..].to_vec();
         seen += new.len();
         let is_own = |it: &Execution| {
-            it.spec.options.dynamic && it.spec.task.run.as_str().split('-').next() == Some(name)
+            it.spec.dynamic.is_some() && it.spec.task.run.as_str().split('-').next() == Some(name)
         };
         attempts.extend(
             new.into_iter()

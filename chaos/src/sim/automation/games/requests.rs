@@ -43,8 +43,8 @@ pub(super) async fn send(users: &Users, request: Request) -> Result<Value> {
             .set_alias(
                 &format!("{name}@best"),
                 "".into(),
-                Some(&id),
-                digest.as_deref(),
+                &id,
+                (digest.as_deref(), false),
                 "",
             )
             .await
