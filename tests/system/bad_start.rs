@@ -316,6 +316,18 @@ fn check_refuses_a_missing_store_and_a_server_that_is_no_master() {
 }
 
 #[test]
+fn check_ends_silently_if_its_reader_has_ended() {
+    let (node, (_, closed)) = (Node::new(), std::io::pipe().unwrap());
+    let mut check = Command::new(meson_tests::binaries().join("mesond"));
+    check
+        .args(["check", "--config"])
+        .arg(node.path("node.toml"));
+    let output = check.stdout(closed).output().unwrap();
+    assert_eq!(output.status.code(), Some(141), "{}", text(&output));
+    assert!(!text(&output).contains("panicked"), "{}", text(&output));
+}
+
+#[test]
 fn check_tries_a_job_on_slurm_and_starts_none() {
     // The job runs as another user.
     if !meson_tests::needs::as_root() {

@@ -5,6 +5,7 @@
 //! * A code block with the first line `# file: NAME` is saved as the file NAME.
 //! * In a `console` block, lines with `$ ` are commands, and lines with `> ` continue a command. The other lines are
 //!   the expected output: each of them must be printed, in this order. `…` stands for any text.
+//! * A page whose commands name `examples/` has a link to that folder.
 //! * A command must succeed, unless the page shows its output.
 //! * `<!-- not tested: REASON -->` on the line above excludes a block.
 //!
@@ -158,6 +159,10 @@ fn run(page: &Path, dev: &Dev) -> Vec<String> {
         return Vec::new();
     }
     let folder = tempfile::tempdir().unwrap();
+    if examples.iter().any(|it| it.command.contains(" examples/")) {
+        std::os::unix::fs::symlink(root().join("examples"), folder.path().join("examples"))
+            .unwrap();
+    }
     let output = Command::new("bash")
         .args(["-c", &script(&actions)])
         .current_dir(folder.path())

@@ -123,6 +123,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         setup::venv(&python, &["dbos==3.9.0", "prefect==3.9.8"])?;
         bench.env("MESON_PEERS", python.join("bin/python"));
     }
+    if !selects || names("nightly") {
+        let python = cache()?.join("dagster");
+        setup::venv(&python, &["dagster==1.13.35"])?;
+        bench.env("MESON_DAGSTER", python.join("bin/python"));
+    }
     if !selects || names("data") || names("transfers") {
         let peers = setup::conda(
             "transfers",

@@ -13,11 +13,12 @@ use crate::{setup, web};
 
 const SETTINGS: &str = "xtask/linters";
 
-/// The linters for Python, and the packages that checked sources import. mypy needs their types.
-const PACKAGES: [&str; 6] = [
+/// The linters for Python, the generator of `_schema.py`, and the packages whose types mypy needs.
+const PACKAGES: [&str; 7] = [
     "--no-compile",
     "ruff==0.17.8",
     "mypy==2.5.0",
+    "datamodel-code-generator==0.119.0",
     "pytest==9.2.0",
     "hatchling==1.33.0",
     "pyelftools==0.33",
@@ -26,8 +27,11 @@ const PACKAGES: [&str; 6] = [
 const PYTHON: [&str; 3] = ["py", "pyi", "ipynb"];
 const TYPESCRIPT: [&str; 4] = ["ts", "tsx", "mts", "cts"];
 
-/// Runs ruff on Python files, and mypy on those that are not tests.
+/// Checks that `_schema.py` is current. Runs ruff on Python files, and mypy on those that are not tests.
 pub(crate) fn python() -> anyhow::Result<()> {
+    shell::run(schema_generator()?.arg("--check")).context(
+        "sdk/python/src/meson/_schema.py does not match web/openapi.json; run `cargo xtask fix`",
+    )?;
     let files = files(&PYTHON)?;
     shell::run(ruff("check")?.args(&files))?;
     shell::run(ruff("format")?.arg("--check").args(&files))?;
@@ -61,8 +65,9 @@ pub(crate) fn typescript() -> anyhow::Result<()> {
     shell::run(check.arg(root().join(SETTINGS).join("node_modules/.bin/pyright")))
 }
 
-/// Applies the fixes that ruff and ESLint suggest, and formats Python files.
+/// Generates `_schema.py`, applies the fixes that ruff and ESLint suggest, and formats Python files.
 pub(crate) fn fix() -> anyhow::Result<()> {
+    shell::run(&mut schema_generator()?)?;
     let files = files(&PYTHON)?;
     shell::run(ruff("check")?.arg("--fix-only").args(&files))?;
     shell::run(ruff("format")?.args(&files))?;
@@ -74,6 +79,13 @@ fn installed(name: &str) -> anyhow::Result<PathBuf> {
     let folder = cache()?.join("linters");
     setup::venv(&folder, &PACKAGES)?;
     Ok(folder.join("bin").join(name))
+}
+
+/// Returns the command that writes the Python types of the HTTP API. Its settings are in `sdk/python/pyproject.toml`.
+fn schema_generator() -> anyhow::Result<Command> {
+    let mut generator = program(installed("datamodel-codegen")?);
+    generator.current_dir(root().join("sdk/python"));
+    Ok(generator)
 }
 
 fn ruff(action: &str) -> anyhow::Result<Command> {

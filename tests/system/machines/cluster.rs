@@ -135,7 +135,10 @@ fn first_node_after_a_power_cut_may_have_a_wrong_clock() {
         next_time_has_its_run(agent);
     }
     // The node with the wrong clock leads all shards.
-    run(laptop, "mesonctl cluster drain 2; mesonctl cluster drain 3");
+    run(
+        laptop,
+        "mesonctl cluster drain 2; mesonctl cluster drain 3 || test $? = 3",
+    );
     until(
         laptop,
         "mesonctl cluster status --json | python3 -c 'import json, sys

@@ -182,9 +182,9 @@ fn steps_get_their_own_user_while_they_run(fleet: &Fleet, prepare: &str, install
     let cancelled = start_waiting("meson-step");
     fleet.types(&format!("mesonctl cancel {cancelled}"));
     fleet.awaits(&format!("mesonctl status {cancelled}"), "cancelled");
-    // Slurm can keep a job from before the power cut for much longer.
+    // Slurm can keep a job from before the power cut for much longer. `find` fails if a folder vanishes while it reads it.
     let left = format!(
-        "squeue --noheader --name {earlier}.a.1,{cancelled}.a.1; find /shared/meson/spool -name '*.a.1'"
+        "squeue --noheader --name {earlier}.a.1,{cancelled}.a.1; find /shared/meson/spool -name '*.a.1' || echo failed"
     );
     wait_for("nothing is left", DEADLINE, || {
         run(fleet.on(NODES[0]), &left).is_empty().then_some(())
@@ -223,6 +223,27 @@ fn machines_with_new_addresses_replace_and_join_under_load() {
     fleet.wait_until_well(4);
     fleet.end_load(&hosts);
     fleet.types("mesonctl cluster verify");
+}
+
+#[test]
+fn install_restarts_a_node_whose_program_was_replaced() {
+    let Some(fleet) = Fleet::installed(name) else {
+        return;
+    };
+    fleet.wait_until_well(3);
+    let running = "tail -c 4 /proc/$(systemctl show --property MainPID --value mesond)/exe";
+    for release in ["this", "next"] {
+        // As pip does it: another file takes the place of the program.
+        let replace = format!(
+            "{{ cat $(command -v mesond); printf {release}; }} >/opt/new; chmod 755 /opt/new; mv /opt/new /opt/program"
+        );
+        run(fleet.on("node-1"), &replace);
+        fleet.awaits(
+            "ssh root@node-1 /opt/program install - < example/machines/node-1.toml",
+            "node 1 is ready",
+        );
+        assert_eq!(run(fleet.on("node-1"), running), release);
+    }
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Separate machines. `separation` checks them with the shell, `cluster` installs Meson on them, and `spark` adds a Spark cluster.
-//! `install` and `truth` use the commands of the manual on a `fleet` with systemd.
+//! `install` and `truth` use the commands of the manual on a `fleet` with systemd. `nightly` operates the example of the guide.
 
 mod cluster;
 mod fleet;
 mod install;
+mod nightly;
 mod separation;
 mod spark;
 mod truth;

@@ -222,3 +222,48 @@ fn training_outlives_its_certificate_authority() {
         "certificate",
     );
 }
+
+/// Mounts a file system that never answers, like NFS without its server.
+const HANG: &str = r#"
+import ctypes, os, sys, time
+device = os.open("/dev/fuse", os.O_RDWR)
+options = f"fd={device},rootmode=40000,user_id=0,group_id=0,allow_other"
+assert ctypes.CDLL(None).mount(b"silent", sys.argv[1].encode(), b"fuse", 0, options.encode()) == 0
+time.sleep(600)
+"#;
+
+#[test]
+fn node_whose_mount_hangs_hands_its_work_over() {
+    let Some(fleet) = Fleet::installed(name) else {
+        return;
+    };
+    fleet.wait_until_well(3);
+    let node = fleet.on("node-1");
+    fs::write(node.file("hang.py"), HANG).unwrap();
+    let shared = fleet.shared.display();
+    run(
+        node,
+        &format!(
+            "test -e /dev/fuse || mknod /dev/fuse c 10 229; systemd-run --unit hang python3 $PWD/hang.py {shared}"
+        ),
+    );
+    fleet.awaits(
+        &format!("{} https://node-2:7070/health", fleet.curl()),
+        LACKS,
+    );
+    let leaders = "import json, sys; print('leads', 1 in [it['leader'] for it in json.load(sys.stdin)['shards']])";
+    fleet.awaits(
+        &format!("{STATUS} | python3 -c \"{leaders}\""),
+        "leads False",
+    );
+    fleet.types(&format!(
+        "timeout {} mesonctl run note.star --wait",
+        DEADLINE.as_secs()
+    ));
+
+    run(
+        node,
+        &format!("systemctl stop hang; umount --lazy {shared}"),
+    );
+    fleet.wait_until_well(3);
+}

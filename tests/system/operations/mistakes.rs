@@ -231,8 +231,9 @@ fn script_that_resumes_by_itself_is_tested_unchanged() {
     assert!(code == 3 && doubt(&report, "never_saves:unchanged").contains("no save"));
     for (planted, kind) in &[
         ("momentum", "result_differs"),
+        ("deletes-first", "checkpoint_ignored"),
         ("never-loads", "checkpoint_ignored"),
-    ][..amount(1, 2)]
+    ][..amount(2, 3)]
     {
         mistake(&test(&site, &script(planted)).1, kind, "unchanged");
     }

@@ -4,7 +4,7 @@
 //! * `growth`: changes of its shape. * `chaos`, `layouts`, `mistakes`, `verdicts`: `mesonctl chaos`.
 //! * `stores`: a store for each region. * `residency`: data that stays in its region.
 //! * `independence`: a region that is cut off, and one that is destroyed.
-//! * `verification`: damaged data. * `local_reads`: what a region sees.
+//! * `verification`: damaged data. * `local_reads`: what a region sees. * `nightly`: the referee for a nightly job.
 
 mod chaos;
 mod copies;
@@ -14,6 +14,7 @@ mod independence;
 mod layouts;
 mod local_reads;
 mod mistakes;
+mod nightly;
 mod residency;
 mod shell;
 mod shipped;

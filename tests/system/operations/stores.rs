@@ -120,7 +120,10 @@ fn global_training_survives_its_region_and_its_store() {
         );
     }
     site.run(&format!("mesonctl cancel {cancelled}"));
-    site.until("mesonctl runs --state cancelled --json", &cancelled);
+    site.until(
+        &format!("mesonctl status {cancelled} --json"),
+        r#""state": "cancelled""#,
+    );
     // The input of the training has stayed in the region that read it.
     site.run("mesonctl artifacts fetch data 1 --to fetched");
     us.freeze(false);

@@ -71,11 +71,11 @@ fn report_states_the_checkpoints_that_the_limit_leaves_out() {
     let site = with_samples("one-node.toml");
     let arguments =
         "--max-kills 2 --accept nothing --ignore nothing --quick --workflow training.py";
-    let report = site.run(&format!("{CHAOS} {arguments}"));
+    let report = site.run(&format!("{CHAOS} {arguments} || echo exit $?"));
     for part in [
         "step fit was killed after 2 of 6 checkpoints",
         "4 of the 6 checkpoints of step fit; to kill it after each, add --max-kills 6",
-        "fails the test only with --strict",
+        "exit 3",
         "--accept nothing fits no finding",
         "--ignore nothing has left nothing out",
     ] {

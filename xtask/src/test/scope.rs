@@ -101,7 +101,7 @@ impl Scope {
                 }
                 Some(helper) if helper.starts_with("tests/") => self.python = true,
                 // These contain files of the package.
-                _ => self.add_packages(workspace, &["meson-dsl", "meson-executor"]),
+                _ => self.add_packages(workspace, &["meson-core", "meson-executor"]),
             },
             // The tests of several packages read these examples.
             ("tests", _) if below.starts_with("rules/") => return None,

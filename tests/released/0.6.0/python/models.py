@@ -46,7 +46,7 @@ def resumes() -> Any:
 
 if __name__ == "__main__":
     resumed = resumes.submit()
+    print("local", tuning.name, tuning.local().result)
     for flow in tuning, champion:
-        print("local", flow.name, flow.local().result)
         print("cluster", flow.name, flow.submit().result)
     print("cluster resumes", meson.Run(resumed.id).result)

@@ -18,12 +18,12 @@ def kind(day: object) -> str:
     return type(day).__name__
 
 
-@workflow(parameters="text")
-def as_text(day: date) -> object:
+@workflow
+def as_text(day: str) -> object:
     return kind(day)
 
 
-@workflow(parameters="objects")
+@workflow
 def as_object(day: date) -> object:
     return kind(day)
 

@@ -6,6 +6,8 @@ import sys
 
 
 def save(state):
+    if "deletes-first" in sys.argv and os.path.exists("last.json"):
+        os.remove("last.json")
     target = "last.json" if "in-place" in sys.argv else "last.tmp"
     with open(target, "w") as file:
         json.dump(state, file)

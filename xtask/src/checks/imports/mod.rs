@@ -18,7 +18,7 @@ const ACCEPTED: &[(&str, &str)] = &[
     // One state machine. Its questions and replies contain the types of all parts, and a workflow's entry contains their state.
     (
         "crates/core/src/automation",
-        "limits notifications outbox schedules signals state triggers vocabulary workflows",
+        "backfills days limits notifications outbox schedules signals state triggers vocabulary workflows",
     ),
     // One state machine. Each file has a part of the master's state or input, next to the methods for that part.
     (
