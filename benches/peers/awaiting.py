@@ -10,10 +10,13 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import awaiting_work as work
 
-from meson.workflows import Workflow
+# `--previous` runs this file with the package of another release.
+if TYPE_CHECKING:
+    from meson._entry.workflows import Workflow
 
 ROUNDS = int(os.environ.get("MESON_BENCH_ROUNDS", 3))
 
@@ -53,7 +56,7 @@ def crowd() -> None:
 
 
 def fan_out() -> None:
-    def run(flow: Workflow) -> None:
+    def run(flow: "Workflow") -> None:
         assert len(flow.submit(calls=1_000).result) == 1_000
 
     rounds = [(_seconds(lambda: run(work.started)), _seconds(lambda: run(work.mapped))) for _ in range(ROUNDS + 1)]

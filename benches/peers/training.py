@@ -4,15 +4,16 @@
 """
 
 import math
+import os
 import statistics
 import sys
 import time
 from collections.abc import Iterator
 from typing import Any
+from urllib.request import urlopen
 
 import meson
 from meson._graph.sampling import sample
-from meson.client import Client
 
 EPOCHS, SEEDS, RANDOM_TRIALS, MOST_TRIALS = 27, 5, 40, 200
 SPACE = {
@@ -59,7 +60,7 @@ def log() -> None:
 def page() -> None:
     def size(points: int) -> int:
         run = curves.submit(points=points).wait(show=False)
-        with Client().open("GET", f"/v1/runs/{run.id}/curves", {"step": "write", "name": "loss"}) as response:
+        with urlopen(f"{os.environ['MESON_URL']}/v1/runs/{run.id}/curves?step=write&name=loss") as response:
             return len(response.read())
 
     short, long = size(10_000), size(100_000)

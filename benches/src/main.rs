@@ -69,7 +69,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 38] = [
+const PARTS: [&str; 41] = [
     "matching",
     "offers",
     "scale",
@@ -98,6 +98,9 @@ const PARTS: [&str; 38] = [
     "collecting",
     "cluster",
     "memory",
+    "values",
+    "filters",
+    "nightly",
     "regions",
     "distance",
     "capacity",
@@ -330,6 +333,9 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "memory" => block_on(cluster::memory::measure(table, plan, options.minutes))?,
         "regions" => block_on(cluster::regions::measure(table, plan))?,
         "distance" => block_on(cluster::distance::measure(table, plan))?,
+        "values" => block_on(cluster::values::measure(table, plan))?,
+        "filters" => block_on(cluster::filters::measure(table, plan))?,
+        "nightly" => block_on(cluster::nightly::measure(table, plan))?,
         "capacity" => block_on(cluster::capacity::measure(table, plan))?,
         "failover" => block_on(cluster::failover::measure(table, plan))?,
         "outages" => outages::measure(table, plan)?,

@@ -5,6 +5,9 @@
 //! * [`growth`]: one, three and five nodes.
 //! * [`capacity`]: three and nine nodes with three replicas.
 //! * [`memory`]: three nodes, idle and under load.
+//! * [`values`]: three nodes with large values.
+//! * [`filters`]: lists of runs with large parameters.
+//! * [`nightly`]: one node with a daily workflow.
 //! * [`regions`]: three distant regions.
 //! * [`distance`]: process steps in one region, with and without other regions.
 //! * [`failover`]: how long a stalled disk and a lost region interrupt runs.
@@ -18,15 +21,18 @@
 pub(crate) mod capacity;
 pub(crate) mod distance;
 pub(crate) mod failover;
+pub(crate) mod filters;
 pub(crate) mod growth;
 pub(crate) mod interface;
 pub(crate) mod memory;
+pub(crate) mod nightly;
 pub(crate) mod overload;
 mod phases;
 pub(crate) mod regions;
 pub(crate) mod repair;
 mod rig;
 pub(crate) mod trace;
+pub(crate) mod values;
 
 use std::path::PathBuf;
 

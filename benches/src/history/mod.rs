@@ -86,6 +86,8 @@ async fn register(bench: &Bench) -> anyhow::Result<()> {
     let mut deployed = futures::stream::iter(0..WORKFLOWS)
         .map(|number| async move {
             let request = DeployWorkflow {
+                code: Default::default(),
+                tags: Default::default(),
                 definition: definition(number),
                 bundle: None,
                 note: String::new(),
@@ -165,6 +167,7 @@ fn definition(number: usize) -> Definition {
     let mut definition = chain(1);
     definition.name = format!("w{number}");
     definition.params = vec![Param {
+        is_given: false,
         name: "n".to_owned(),
         kind: ParamType::Int,
         default: Some(json!(0)),
