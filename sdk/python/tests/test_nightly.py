@@ -119,6 +119,39 @@ def test_calls_and_followers_get_the_day_once(team):
     assert team.notes()[4:] == [f"next {times[1]}"]
 
 
+def test_retry_neither_replaces_a_later_run_nor_starts_followers_twice(team):
+    team.write("""
+        @step(retries=0)
+        def write(day):
+            assert str(day) != "2026-03-01" or (HOME / "mended").exists()
+
+        @step
+        def see(day):
+            note(day)
+
+        @workflow(name=NAME, schedule=BERLIN)
+        def flow():
+            write(meson.scheduled_at().date())
+
+        @workflow(name=NAME + "_next", triggers=[meson.after(NAME)])
+        def follower():
+            see(meson.scheduled_at().date())
+    """)
+    for name in "follower", "flow":
+        team.json("deploy", f"flow.py:{name}")
+    failed = team.run(team.name, "--at", "2026-03-01")["id"]
+    team.project.write({"mended": ""})
+    later = team.run(team.name, "--at", "2026-03-01")["id"]
+    refused = team.project.start("mesonctl", "retry", failed)
+    assert refused.returncode != 0 and f"run {later} has replaced {failed}" in refused.stderr
+
+    team.json("retry", later, "--from", "write")
+    assert team.ended(later)["state"] == "succeeded"
+    team.run(team.name, "--at", "2026-03-02")
+    until(lambda: "2026-03-02" in team.notes())
+    assert len(team.json("runs", "--workflow", f"{team.name}_next")["items"]) == 2
+
+
 def test_repeat_keeps_given_values_and_unchanged_work(team):
     team.write("""
         @step

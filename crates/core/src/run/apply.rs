@@ -628,7 +628,11 @@ fn retry(
     reopened: &[NodeId],
     only: Option<&PartialRetry>,
 ) {
+    // Only a run of cluster version 7 has a context, so a replica of 0.6 cannot differ.
+    let has_day =
+        state::header(records).is_some_and(|it| it.context.is_some() && it.scheduled_at.is_some());
     with_status(records, |status| {
+        status.repeats_success |= has_day && status.state == RunState::Succeeded;
         status.generation = status.generation.saturating_add(1);
         status.state = RunState::Running;
         status.finished_at = None;

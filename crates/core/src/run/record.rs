@@ -290,6 +290,9 @@ pub struct RunStatus {
     /// Breakpoints that the run has not reached yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub breakpoints: Vec<NodeId>,
+    /// It is the run of a day, and was retried after a success. A further success starts no workflows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeats_success: bool,
 }
 
 impl RunStatus {

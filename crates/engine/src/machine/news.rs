@@ -18,7 +18,8 @@ const KEPT: u64 = 50_000;
 /// Adds the end of a run, if its workflow is registered. Other runs are tests, or steps of runs.
 pub(super) fn run_ended(tx: &mut Transaction<'_>, header: &RunHeader, status: &RunStatus) {
     let context = header.context.as_deref();
-    if status.state == RunState::Succeeded && context.is_some_and(|it| it.is_quiet) {
+    let is_quiet = status.repeats_success || context.is_some_and(|it| it.is_quiet);
+    if status.state == RunState::Succeeded && is_quiet {
         return;
     }
     if let (Some(at), Some(_)) = (status.finished_at, header.version) {

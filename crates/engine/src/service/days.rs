@@ -11,7 +11,7 @@ use meson_core::schedule::Timetable;
 use meson_core::units::{Duration, Timestamp};
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{
-    BackfillStarted, DayList, DayView, FindDays, MissingShard, StartBackfill,
+    BackfillStarted, DayList, DayView, FindDays, MissingShard, RunSummary, StartBackfill,
 };
 
 use super::Engine;
@@ -23,7 +23,7 @@ use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, digest_of};
 use crate::routing::version::{cluster_has, require};
 use crate::routing::{ReadCall, on_replicas, shard_call};
-use crate::runs::days;
+use crate::runs::{days, ids};
 
 /// Number of times that a request without a beginning gets.
 const RECENT: usize = 30;
@@ -52,6 +52,29 @@ impl Period {
 }
 
 impl Engine {
+    /// Fails if the day of a run has a later run. A retry would overwrite its output, and leave it the outcome.
+    pub(super) async fn require_outcome(&self, run: &RunSummary) -> Result<(), EngineError> {
+        let Some(turn) = ids::turn_of(&run.id).filter(|_| run.version.is_some()) else {
+            return Ok(());
+        };
+        if !cluster_has(&self.node, ClusterVersion::DAYS).await? {
+            return Ok(());
+        }
+        let definition = self.definition(&run.id).await?;
+        let day = days::one(&self.node, &definition, &run.owner, turn.0).await?;
+        let Some(later) = day.runs.last().filter(|it| it.turn.1 > turn.1) else {
+            return Ok(());
+        };
+        let (id, later) = (&run.id, &later.id);
+        Err(EngineError::BadInput {
+            action: "retry the run",
+            reason: format!("run {later} has replaced {id} as the outcome of its day"),
+            remedy: format!(
+                "retry {later}, or repeat the day with the earlier code: `mesonctl run --from {id}`"
+            ),
+        })
+    }
+
     /// Returns the past times of a schedule with their outcomes. With `finds_stale`, agents read the present versions of their data.
     ///
     /// # Errors

@@ -73,7 +73,9 @@ impl Engine {
         from: Option<&str>,
         condition: &str,
     ) -> Result<u32, EngineError> {
-        let RunSummary { state, retries, .. } = self.summary(run).await?;
+        let summary = self.summary(run).await?;
+        self.require_outcome(&summary).await?;
+        let RunSummary { state, retries, .. } = summary;
         let ended = [RunState::Succeeded, RunState::Failed, RunState::Cancelled];
         if !ended.iter().any(|ended| ended.name() == state) {
             return Err(EngineError::WrongState {

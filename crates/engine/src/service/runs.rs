@@ -236,12 +236,16 @@ impl Engine {
         from: Option<&str>,
         reuse: &[String],
     ) -> Result<Option<Input>, EngineError> {
+        let summary = self.summary(run).await?;
+        if summary.finished_at.is_some() {
+            self.require_outcome(&summary).await?;
+        }
         let RunSummary {
             state,
             retries,
             finished_at,
             ..
-        } = self.summary(run).await?;
+        } = summary;
         let wrong_state = |action, state, remedy| EngineError::WrongState {
             action,
             run: run.clone(),
