@@ -299,6 +299,7 @@ impl Claim {
             None => anyhow::bail!("another node has just written the marker"),
         };
         if self.matches(&stored) {
+            engine.give_up(&stored.retired);
             let mut notes = self.notes.clone();
             notes
                 .marked_stores

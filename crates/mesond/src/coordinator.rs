@@ -257,6 +257,7 @@ impl Coordinator {
         topology::check_data(&topology, &consensus).await?;
         options.topology = Some(topology);
         let engine = Engine::start(consensus.clone(), options);
+        engine.give_up(&claim.notes.lost);
         store::start(&engine, stores.all(), &store_problems);
         let (jobs, metrics) = (engine.jobs(), engine.metrics());
         let (retire, retired) = watch::channel(None);

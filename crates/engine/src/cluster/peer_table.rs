@@ -1,6 +1,6 @@
 //! The last reported state of each coordinator. It is kept in memory and refreshed once a second.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -111,6 +111,8 @@ impl Lead {
 pub(crate) struct PeerTable {
     peers: Mutex<BTreeMap<NodeId, Entry>>,
     absent: Mutex<BTreeMap<NodeId, Absence>>,
+    /// The nodes that a recovery or a restore has given up. The stores keep this list.
+    pub(crate) given_up: Mutex<BTreeSet<NodeId>>,
     /// Counts changes of shard leaders.
     pub(super) leader_changes: watch::Sender<u64>,
     /// Whether this coordinator is draining.

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
+use meson_consensus::{ConsensusNode, Members, NodeId, Shard, ShardId};
 use meson_core::automation::workflows::WorkflowEntry;
 use tokio::sync::{Mutex, watch};
 
@@ -18,6 +18,7 @@ use super::{Cluster, other_nodes, shape};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{Layout, ShardKey};
+use crate::foundation::lock;
 use crate::foundation::topology::Topology;
 use crate::machine::Reader;
 
@@ -114,6 +115,13 @@ impl Layout {
 impl Cluster {
     pub(crate) fn topology(&self) -> Arc<Topology> {
         self.inner.topology.get()
+    }
+
+    /// Returns the numbers that no node may get: those that were removed, and those that were given up and are no `members`.
+    pub(crate) fn retired(&self, topology: &Topology, members: &Members) -> BTreeSet<NodeId> {
+        let mut given_up = lock(&self.peer_table().given_up).clone();
+        given_up.retain(|it| !members.contains_key(it));
+        &given_up | &topology.removed
     }
 
     pub(crate) fn watch_topology(&self) -> watch::Receiver<Arc<Topology>> {

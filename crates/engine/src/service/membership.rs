@@ -60,7 +60,7 @@ impl Engine {
                 remedy: "give a new node a number that was never used; to move this one, use `mesonctl cluster apply`".to_owned(),
             });
         }
-        if topology.removed.contains(&node) {
+        if self.node.retired(&topology, &members).contains(&node) {
             return Err(EngineError::NodeTaken { node: node.get() });
         }
         if !topology.confined.groups.is_empty() {

@@ -15,6 +15,7 @@ use crate::cluster::shape::{must_move, needs_pool};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::foundation::lock;
 use crate::foundation::topology::Topology;
 use crate::jobs::reshape::requests::{CancelReshape, ReadShape, Reshape, to_shape};
 use crate::routing::{Leader, ShardCall, shard_call};
@@ -35,7 +36,9 @@ impl Engine {
     pub async fn shape(&self) -> Result<ShapeView, EngineError> {
         let (topology, members) = self.present_shape().await?;
         let places = topology.present_places().with(&self.node.configured());
+        let retired = self.node.retired(&topology, &members);
         Ok(ShapeView {
+            retired: retired.into_iter().map(NodeId::get).collect(),
             places: Some(places.open),
             members: to_shape(members),
             groups: topology.layout.groups().to_vec(),
@@ -191,6 +194,11 @@ impl Engine {
                 return Ok(names);
             }
         }
+    }
+
+    /// Notes nodes that a recovery or a restore has given up, so that no new node gets their numbers.
+    pub fn give_up(&self, nodes: &BTreeSet<u64>) {
+        lock(&self.node.peer_table().given_up).extend(nodes.iter().copied().map(NodeId::new));
     }
 
     /// Returns whether this node knows of a change in progress.

@@ -158,6 +158,9 @@ impl Group {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShapeView {
     pub members: Vec<ShapeMember>,
+    /// Numbers of former nodes, which no new node can get.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub retired: BTreeSet<u64>,
     /// The groups that take runs.
     pub groups: Vec<Group>,
     /// `None`: no change is in progress.

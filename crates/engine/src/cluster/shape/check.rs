@@ -71,8 +71,8 @@ fn check_member(node: NodeId, Member { addr, http, .. }: &Member) -> Result<(), 
 }
 
 /// Checks the wanted nodes against those that have left.
-pub(super) fn succession(wanted: &Members, removed: &BTreeSet<NodeId>) -> Result<(), ShapeError> {
-    match wanted.keys().find(|it| removed.contains(it)) {
+pub(crate) fn succession(wanted: &Members, retired: &BTreeSet<NodeId>) -> Result<(), ShapeError> {
+    match wanted.keys().find(|it| retired.contains(it)) {
         Some(node) => Err(ShapeError::new(
             ID,
             format!("the node number {node} cannot be used"),

@@ -29,7 +29,7 @@ use meson_protocol::api::ShapeProgress;
 use serde::{Deserialize, Serialize};
 
 pub use self::check::{check_groups, check_members};
-pub(crate) use self::check::{check_moves, lacking};
+pub(crate) use self::check::{check_moves, lacking, succession};
 pub use self::losses::losses;
 pub(crate) use self::moves::{Move, moves};
 pub(crate) use self::places::{PlacePlanner, must_move, needs_pool, targets};
@@ -92,7 +92,6 @@ impl Present<'_> {
     ) -> Result<Change, ShapeError> {
         let layout = self.topology.layout.next(groups, now, random)?;
         let before = self.members();
-        check::succession(&members, &self.topology.removed)?;
         check::first_group(layout.groups())?;
         check_groups(layout.groups(), Some(&members))?;
         // A new node answers only after it was added.

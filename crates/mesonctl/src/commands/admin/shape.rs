@@ -302,6 +302,7 @@ mod tests {
     fn end_of_a_later_change_is_not_a_success() {
         let view = |finished| ShapeView {
             members: Vec::new(),
+            retired: [].into(),
             groups: Vec::new(),
             change: None,
             finished,

@@ -1,5 +1,6 @@
 //! Reads and changes the members in the settings. All other text stays as the operator has written it.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use meson_core::ids::is_name;
@@ -185,6 +186,15 @@ impl Settings {
             }
         }
         Ok(())
+    }
+
+    /// Deletes the members with these numbers, and returns them. If their machines are listed, they get new numbers.
+    pub(super) fn retire(&mut self, numbers: &BTreeSet<u64>) -> Result<Vec<ShapeMember>, String> {
+        let mut members = self.members()?;
+        let mut is_retired = members.iter().map(|it| numbers.contains(&it.id));
+        self.tables()?.retain(|_| is_retired.next() != Some(true));
+        members.retain(|it| numbers.contains(&it.id));
+        Ok(members)
     }
 
     /// Adds the machines that are no members yet. Their numbers are above `highest` too.

@@ -23,6 +23,7 @@ use serde::Serialize;
 
 use self::folder::Folder;
 use self::hosts::Settings;
+use self::running::Running;
 use crate::failure::Failure;
 use crate::output::show;
 
@@ -95,26 +96,33 @@ pub(crate) async fn run(
             .map_err(refusal)?;
     }
     settings.replace(&options.replace).map_err(refusal)?;
-    settings
-        .add(&listed, folder.highest_node())
-        .map_err(refusal)?;
-    let members = settings.members().map_err(refusal)?;
     let mut context = running::Context::read(contexts, &name, folder.authority().as_deref())?;
-
     let mut outcome = Outcome {
         cluster: name.clone(),
         dry_run: options.dry_run,
         ..Outcome::default()
     };
-    let has_keys = folder.ensure_keys(&name, is_new, &mut outcome)?;
-    if has_keys {
+    let (mut running, mut highest) = (None, folder.highest_node());
+    if !is_new && folder.secret_file().exists() {
+        let moved = settings.members().map_err(refusal)?;
+        running = Running::find(&folder, (&before, &moved), timeout, &mut outcome).await?;
+    }
+    if let Some(retired) = running.as_ref().map(Running::retired) {
+        highest = retired.iter().copied().fold(highest, u64::max);
+        for member in settings.retire(retired).map_err(refusal)? {
+            let (node, host) = (member.id, hosts::host_of(&member));
+            let step = format!("delete the member {node} at {host}, which has left the cluster");
+            outcome.steps.push(step);
+        }
+    }
+    settings.add(&listed, highest).map_err(refusal)?;
+    let members = settings.members().map_err(refusal)?;
+    if folder.ensure_keys(&name, is_new, &mut outcome)? {
         context.update(&folder, &members)?;
     }
-    if !is_new {
+    if let Some(running) = running {
         // The cluster may refuse the members, so this comes before the files.
-        context
-            .tell_cluster(&before, &members, timeout, &mut outcome)
-            .await?;
+        running.tell(&members, timeout, &mut outcome).await?;
     }
     let user = options
         .first

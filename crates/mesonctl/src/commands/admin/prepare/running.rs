@@ -1,5 +1,6 @@
 //! Keeps the user's context and the members of the running cluster in step with the settings.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -54,83 +55,7 @@ impl Context {
         folder: &Folder,
         members: &[ShapeMember],
     ) -> Result<(), Failure> {
-        self.admin = Some(Target {
-            urls: members
-                .iter()
-                .map(|it| it.http.clone())
-                .filter(|it| !it.is_empty())
-                .collect(),
-            ca: folder.authority(),
-            token: Some(from_secret(&folder.secret_file(), OFFLINE_LIFETIME)?.token),
-            ..Target::default()
-        });
-        Ok(())
-    }
-
-    /// Begins the change that gives the cluster the new and the moved members. It removes none.
-    pub(super) async fn tell_cluster(
-        &self,
-        before: &[ShapeMember],
-        members: &[ShapeMember],
-        timeout: Duration,
-        outcome: &mut Outcome,
-    ) -> Result<(), Failure> {
-        let Some(admin) = &self.admin else {
-            return Ok(());
-        };
-        // The nodes that stay come first.
-        let (stay, leave): (Vec<_>, Vec<_>) = before.iter().partition(|it| members.contains(it));
-        let urls = stay.into_iter().chain(leave).map(|it| it.http.clone());
-        let target = Target {
-            urls: urls.filter(|it| !it.is_empty()).collect(),
-            ..admin.clone()
-        };
-        let present = Client::new(&target, timeout.min(ANSWER_WITHIN))?;
-        let mut wanted = match present.get::<ShapeView>(SHAPE, &[]).await {
-            Ok(view) => view.members,
-            Err(failure) => {
-                outcome.notes.push(format!(
-                    "the cluster does not answer, so it knows of no new or moved member; if it should run, repeat this command when it does ({})",
-                    failure.reason().lines().next().unwrap_or_default()
-                ));
-                return Ok(());
-            }
-        };
-        let mut steps = Vec::new();
-        for member in members {
-            match wanted.iter_mut().find(|it| it.id == member.id) {
-                Some(known) if (&known.addr, &known.http) == (&member.addr, &member.http) => {}
-                Some(known) => {
-                    steps.push(format!(
-                        "tell the cluster that node {} moves from {} to {}",
-                        member.id, known.addr, member.addr
-                    ));
-                    (known.addr, known.http) = (member.addr.clone(), member.http.clone());
-                }
-                None => {
-                    steps.push(format!(
-                        "tell the cluster to add node {} at {}, as soon as it runs",
-                        member.id, member.addr
-                    ));
-                    wanted.push(member.clone());
-                }
-            }
-        }
-        if !steps.is_empty() {
-            let shape = ClusterShape {
-                members: wanted,
-                groups: Vec::new(),
-                places: None,
-            };
-            let path = format!("{SHAPE}?dry_run={}", outcome.dry_run);
-            let client = Client::new(&target, timeout)?;
-            let plan: ShapePlan = client
-                .put_json(&path, &shape)
-                .await
-                .map_err(|it| it.and(REMOVED))?;
-            outcome.steps.extend(steps);
-            outcome.notes.extend(plan.warnings);
-        }
+        self.admin = Some(admin(folder, members)?);
         Ok(())
     }
 
@@ -165,5 +90,100 @@ impl Context {
             true => Ok(()),
             false => self.all.write(path),
         }
+    }
+}
+
+/// Returns these nodes with a fresh admin token.
+fn admin<'a>(
+    folder: &Folder,
+    members: impl IntoIterator<Item = &'a ShapeMember>,
+) -> Result<Target, Failure> {
+    let urls = members.into_iter().map(|it| it.http.clone());
+    Ok(Target {
+        urls: urls.filter(|it| !it.is_empty()).collect(),
+        ca: folder.authority(),
+        token: Some(from_secret(&folder.secret_file(), OFFLINE_LIFETIME)?.token),
+        ..Target::default()
+    })
+}
+
+/// A cluster that has answered.
+pub(super) struct Running {
+    target: Target,
+    shape: ShapeView,
+}
+
+impl Running {
+    /// Asks the members at their addresses in `before`. `None`: they do not answer.
+    pub(super) async fn find(
+        folder: &Folder,
+        (before, moved): (&[ShapeMember], &[ShapeMember]),
+        timeout: Duration,
+        outcome: &mut Outcome,
+    ) -> Result<Option<Self>, Failure> {
+        // The nodes that stay come first.
+        let (stay, leave): (Vec<_>, Vec<_>) = before.iter().partition(|it| moved.contains(it));
+        let target = admin(folder, stay.into_iter().chain(leave))?;
+        let client = Client::new(&target, timeout.min(ANSWER_WITHIN))?;
+        match client.get(SHAPE, &[]).await {
+            Ok(shape) => Ok(Some(Self { target, shape })),
+            Err(failure) => {
+                outcome.notes.push(format!(
+                    "the cluster does not answer, so it knows of no new or moved member; if it should run, repeat this command when it does ({})",
+                    failure.reason().lines().next().unwrap_or_default()
+                ));
+                Ok(None)
+            }
+        }
+    }
+
+    pub(super) fn retired(&self) -> &BTreeSet<u64> {
+        &self.shape.retired
+    }
+
+    /// Begins the change that gives the cluster the new and the moved members. It removes none.
+    pub(super) async fn tell(
+        self,
+        members: &[ShapeMember],
+        timeout: Duration,
+        outcome: &mut Outcome,
+    ) -> Result<(), Failure> {
+        let mut wanted = self.shape.members;
+        let mut steps = Vec::new();
+        for member in members {
+            match wanted.iter_mut().find(|it| it.id == member.id) {
+                Some(known) if (&known.addr, &known.http) == (&member.addr, &member.http) => {}
+                Some(known) => {
+                    steps.push(format!(
+                        "tell the cluster that node {} moves from {} to {}",
+                        member.id, known.addr, member.addr
+                    ));
+                    (known.addr, known.http) = (member.addr.clone(), member.http.clone());
+                }
+                None => {
+                    steps.push(format!(
+                        "tell the cluster to add node {} at {}, as soon as it runs",
+                        member.id, member.addr
+                    ));
+                    wanted.push(member.clone());
+                }
+            }
+        }
+        if !steps.is_empty() {
+            let shape = ClusterShape {
+                members: wanted,
+                groups: Vec::new(),
+                places: None,
+            };
+            let path = format!("{SHAPE}?dry_run={}", outcome.dry_run);
+            let client = Client::new(&self.target, timeout)?;
+            let plan: ShapePlan = client
+                .put_json(&path, &shape)
+                .await
+                .map_err(|it| it.and(REMOVED))?;
+            outcome.steps.extend(steps);
+            outcome.notes.extend(plan.warnings);
+        }
+        Ok(())
     }
 }
