@@ -197,7 +197,7 @@ impl Writer<'_> {
         let work = |more: &str| format!("work('s{}', {arguments:?}{more})", node.id);
         match process {
             Process::Plain => work(""),
-            Process::Flaky => work(", retries = 1"),
+            Process::Flaky => work(", retries = 1, retry_delay = '1s'"),
             Process::Cached => work(", cache = True"),
             Process::Producer => work(&format!(
                 ", produces = artifact('{}', id = 'only')",
