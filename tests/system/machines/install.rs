@@ -261,7 +261,7 @@ fn install_restarts_a_node_whose_program_was_replaced() {
     for release in ["this", "next"] {
         // As pip does it: another file takes the place of the program.
         let replace = format!(
-            "{{ cat $(command -v mesond); printf {release}; }} >/opt/new; chmod 755 /opt/new; mv /opt/new /opt/program"
+            "mkdir -p /opt; {{ cat $(command -v mesond); printf {release}; }} >/opt/new; chmod 755 /opt/new; mv /opt/new /opt/program"
         );
         run(fleet.on("node-1"), &replace);
         fleet.awaits(
