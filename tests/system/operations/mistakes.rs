@@ -77,7 +77,8 @@ fn reactions(report: &Value) -> Vec<&str> {
 fn wrong_resume_of_a_training_is_named() {
     let site = with_samples("one-node.toml");
     let training = |mistake| format!("--quick --workflow training.py --param mistake={mistake}");
-    let [wrong, right] = pair(&site, &training("momentum"), &training("none"));
+    let correct = format!("--ignore result/time.txt {}", training("none"));
+    let [wrong, right] = pair(&site, &training("momentum"), &correct);
     let text = mistake(&wrong, "result_differs", "fit");
     for part in [
         "the curve loss differs from step 2 on",
@@ -86,17 +87,7 @@ fn wrong_resume_of_a_training_is_named() {
         assert!(text.contains(part), "{text}");
     }
     assert_eq!(reactions(&right), ["resumed"; 4]);
-    assert_eq!(
-        right["workflows"][0]["not_comparable"][0],
-        "step fit: the output result/time.txt"
-    );
-    assert_eq!(right["verdict"], "unclear");
-    assert!(doubt(&right, "not_compared:fit").ends_with("add --ignore result/time.txt"));
-    let (code, report) = test(
-        &site,
-        &format!("--strict --ignore result/time.txt {}", training("none")),
-    );
-    assert!(code == 0 && report["verdict"] == "passed", "{report:#}");
+    assert_eq!(right["verdict"], "passed");
     assert!(
         site.read("report/junit.xml")
             .contains("name=\"step fit after a notice to stop\"></testcase>")
@@ -107,6 +98,14 @@ fn wrong_resume_of_a_training_is_named() {
             .count(),
         2
     );
+
+    let (code, report) = test(&site, &training("none"));
+    assert!(code == 3 && report["verdict"] == "unclear", "{report:#}");
+    assert_eq!(
+        report["workflows"][0]["not_comparable"][0],
+        "step fit: the output result/time.txt"
+    );
+    assert!(doubt(&report, "not_compared:fit").ends_with("add --ignore result/time.txt"));
 
     let (code, report) = test(&site, &training("never-loaded"));
     mistake(&report, "checkpoint_ignored", "fit");
