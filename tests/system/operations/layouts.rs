@@ -142,7 +142,7 @@ fn weak_layouts_are_named() {
 fn confirmed(site: &Site) -> (u8, String) {
     site.run("mkdir project");
     let (code, report) = test(site, "--config ../cluster.toml --scenario layout");
-    assert!(code != 1, "{report:#}");
+    assert!(code == 0 || code == 4, "{report:#}");
     let parts = report["layout"].as_array().unwrap().iter();
     let kinds = parts.filter(|it| it["confirmed"] == true).map(|it| {
         let mark = if it["stops_cluster"] == true { "!" } else { "" };
