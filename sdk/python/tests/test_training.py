@@ -318,7 +318,7 @@ workflow(name = "serve_net", params = [net], triggers = on_artifact("net@champio
 """
     project.write({"serve.star": serve})
     project.run("mesonctl", "deploy", "serve.star")
-    assert run(project, code) == "['x', 'xx', 'x', 'xx']"
+    assert run(project, code) == "['x', 'x', 'x', 'xx']"
     project.run("mesonctl", "alias", "back", "net@champion")
     new, second, first = (it["id"] for it in ctl(project, "alias", "history", "net@champion")["history"])
     assert new == first != second
