@@ -24,8 +24,8 @@ const JOBS: &str = "monitor the cluster; compare settings; follow addresses; ide
     erase replicas; grant repairs; change the shape of the cluster; migrate old data; merge logs; \
     mark incomplete logs; delete old data; free replaced checkpoints; close former ids; follow signals (0); \
     register artifacts; trace runs (0); run schedules, triggers and limits (0); stream events (0); verify data; \
-    open new groups; check the store; claim stores; send traces; record first data; follow members; renew certificates; \
-    write the audit log";
+    open new groups; record versions; tidy the records of versions; check the store; claim stores; send traces; \
+    record first data; follow members; renew certificates; write the audit log";
 
 async fn until(is_reached: impl Fn() -> bool) {
     while !is_reached() {
@@ -103,7 +103,7 @@ async fn crash_jobs() -> Result<()> {
     let health: HealthView = client.get(url("health")).send().await?.json().await?;
     let names = Vec::from_iter(health.jobs.iter().map(|it| it.name.as_str()));
     assert_eq!((health.ready, names.join("; ").as_str()), (false, JOBS));
-    assert_eq!(metrics.jobs_failed.get(), 27);
+    assert_eq!(metrics.jobs_failed.get(), 29);
     for name in names {
         assert!(health.problems.iter().any(|it| it.contains(name)), "{name}");
         let line = format!("meson_job_crashes_total{{name={name:?}}} 6");
