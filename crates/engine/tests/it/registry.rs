@@ -258,11 +258,11 @@ async fn day_keeps_its_outcome_after_its_run_has_expired() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::open_with(dir.path(), &Cluster::hanging(), 2, |options| {
         options.clock = Arc::new(now);
+        options.retention.runs = Some(units::Duration(1_000));
         options.retention.every = Duration::from_millis(20);
     })
     .await;
-    let mut definition = scheduled(workflow("daily", noop("a")), Overlap::Skip, "1d");
-    definition.retention = Some(units::Duration(1_000));
+    let definition = scheduled(workflow("daily", noop("a")), Overlap::Skip, "1d");
     world
         .engine
         .deploy(deployment(&definition), Submitter::default())
