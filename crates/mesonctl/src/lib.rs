@@ -92,7 +92,7 @@ enum Command {
     /// Show and pause the schedules of workflows.
     #[command(subcommand)]
     Schedule(registry::ScheduleCommand),
-    /// Show each past time of a workflow's schedule as succeeded, failed, missing, skipped or running.
+    /// Show the outcome of each past time of a workflow's schedule.
     Days(days::DaysArgs),
     /// Start the missing times of a workflow's schedule, or repeat the failed, the stale or all.
     Backfill(days::BackfillArgs),
