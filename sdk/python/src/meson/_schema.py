@@ -836,6 +836,9 @@ class ShapeProgress(TypedDict):
     problem: NotRequired[Optional[str]]
 
 
+RetiredItem: TypeAlias = int
+
+
 Witness: TypeAlias = int
 
 
@@ -1667,6 +1670,7 @@ class ShapeView(TypedDict):
     groups: list[ShardGroup]
     members: list[ShapeMember]
     places: NotRequired[Optional[ShapePlaces]]
+    retired: NotRequired[list[RetiredItem]]
 
 
 class SignedOn(TypedDict):
