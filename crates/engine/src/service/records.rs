@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use meson_artifacts::Stores;
 use meson_core::alias::{Named, artifact_of};
 use meson_core::expression::typed;
 use meson_core::ids::{RunId, TaskId};
@@ -32,6 +33,8 @@ use crate::runs::family::{Family, Member};
 const TIDY_EVERY: Duration = Duration::from_secs(3_600);
 /// Pause after an error, and between two looks at the cluster version.
 const TRY_AGAIN: Duration = Duration::from_secs(5);
+/// A request for a version without a stored record waits this long for its scores.
+const STORE_WITHIN: Duration = Duration::from_secs(5);
 /// A longer value of a parameter is shortened.
 const VALUE_BYTES: usize = 2 << 10;
 /// Maximum number of scores, of versions of data, and of approvals in a record.
@@ -122,14 +125,13 @@ impl Engine {
         if entry.is_none() {
             let made_at = artifact.created_at.parse().unwrap_or_default();
             let (run, task) = (artifact.run.clone(), artifact.task.clone());
-            entry = self
-                .describe(Order {
-                    subject,
-                    run,
-                    task,
-                    made_at,
-                })
-                .await?;
+            let order = Order {
+                subject,
+                run,
+                task,
+                made_at,
+            };
+            entry = self.describe_now(order).await?;
         }
         facts.record = entry.map(|it| it.record);
         Ok(facts)
@@ -181,7 +183,9 @@ impl Engine {
     pub(super) async fn record(&self, order: Order) -> Result<(), EngineError> {
         if cluster_has(&self.node, ClusterVersion::DAYS).await?
             && records::find(&self.node, &order.subject).await?.is_none()
-            && let Some(entry) = self.describe(order).await?
+            && let Some(entry) = self
+                .describe(order, self.node.options().stores.as_ref())
+                .await?
         {
             self.node
                 .call(&ShardKey::cluster(), PutRecord(Box::new(entry)))
@@ -190,8 +194,26 @@ impl Engine {
         Ok(())
     }
 
+    /// Reads a record that is only shown. It does not wait for a store, and then lacks the scores.
+    async fn describe_now(&self, order: Order) -> Result<Option<RecordEntry>, EngineError> {
+        let whole = self.describe(order.clone(), self.node.options().stores.as_ref());
+        if let Ok(Ok(entry)) = tokio::time::timeout(STORE_WITHIN, whole).await {
+            return Ok(entry);
+        }
+        let mut entry = self.describe(order, None).await?;
+        if let Some(entry) = &mut entry {
+            let text = "the scores: their store does not answer";
+            entry.record.missing.push(text.to_owned());
+        }
+        Ok(entry)
+    }
+
     /// Reads a record from its run. `None`: the run is gone, or a later one has its id.
-    async fn describe(&self, order: Order) -> Result<Option<RecordEntry>, EngineError> {
+    async fn describe(
+        &self,
+        order: Order,
+        stores: Option<&Stores>,
+    ) -> Result<Option<RecordEntry>, EngineError> {
         let Order {
             subject,
             run,
@@ -238,8 +260,13 @@ impl Engine {
         for (position, member) in family.members.iter().enumerate() {
             add_facts(&mut record, member, made_at, *is_confined);
             if !is_confined && !member.is_iteration {
-                self.add_scores(&mut record, member, (position == 0).then_some(&task))
-                    .await?;
+                self.add_scores(
+                    &mut record,
+                    member,
+                    (position == 0).then_some(&task),
+                    stores,
+                )
+                .await?;
             }
         }
         if *is_confined {
@@ -277,12 +304,10 @@ impl Engine {
         record: &mut VersionRecord,
         member: &Member,
         task: Option<&String>,
+        stores: Option<&Stores>,
     ) -> Result<(), EngineError> {
         let Member { header, redone, .. } = member;
-        let (stores, of) = (
-            self.node.options().stores.as_ref(),
-            task.and_then(|it| it.parse().ok()),
-        );
+        let of = task.and_then(|it| it.parse().ok());
         let found = self.scores(stores, &header.id, of).await?;
         let prefix = task.map_or_else(|| format!("{}.", header.workflow), |_| String::new());
         for (name, value) in found.settings {
