@@ -94,7 +94,7 @@ enum Command {
     Schedule(registry::ScheduleCommand),
     /// Show the outcome of each past time of a workflow's schedule.
     Days(days::DaysArgs),
-    /// Start the missing times of a workflow's schedule, or repeat the failed, the stale or all.
+    /// Start the missing times of a schedule, or repeat the failed, stale or all.
     Backfill(days::BackfillArgs),
     /// Show and set concurrency limits: how many slots steps can take with `limits = {"NAME": 1}`.
     #[command(subcommand)]
