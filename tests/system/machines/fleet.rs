@@ -121,6 +121,14 @@ impl Fleet {
         }
     }
 
+    /// Starts machines again that were wiped.
+    pub(super) fn rebuild(&mut self, names: &[&str]) {
+        self.reboot(names, false);
+        for name in names {
+            std::os::unix::fs::symlink(&self.shared, self.on(name).file("/shared")).unwrap();
+        }
+    }
+
     /// Runs one line on the laptop. It can be `ssh root@HOST COMMAND`, with `< FILE`. Returns its success and its output.
     pub(super) fn tries(&self, line: &str) -> (bool, String) {
         let (machine, command) = match line

@@ -231,7 +231,7 @@ fn rebuilt_machines_join_a_recovered_node_with_their_old_names() {
         return;
     };
     for lost in &NODES[1..] {
-        fleet.machines.remove(*lost).unwrap().wipe().unwrap();
+        fleet.machines.get_mut(*lost).unwrap().wipe().unwrap();
     }
     run(fleet.on(NODES[0]), "systemctl stop mesond");
     let recover = "mesond recover --config /etc/meson/cluster.toml --node 1 --lost 2,3";
@@ -240,7 +240,7 @@ fn rebuilt_machines_join_a_recovered_node_with_their_old_names() {
     run(fleet.on(NODES[0]), "systemctl start mesond");
     fleet.awaits("mesonctl cluster shape", "node-1");
 
-    NODES[1..].iter().for_each(|it| fleet.add(it));
+    fleet.rebuild(&NODES[1..]);
     let prepare = format!(
         "mesonctl cluster prepare example --hosts {}",
         NODES.join(",")
