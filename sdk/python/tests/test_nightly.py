@@ -301,6 +301,21 @@ def test_late_approval_compares_again(team):
     assert team.champion() == "0.9"
 
 
+def test_record_has_the_approval_that_made_the_version_live(team):
+    team.write(CONTEST)
+    best = contest(team, 0.9, "-p", "asks=true")
+    until(lambda: best in team.project.start("mesonctl", "approvals").stdout)
+    team.ended(contest(team, 0.6))
+    team.json("approve", best, "review", "--note", "too late")
+    assert "has moved" in team.ended(best)["error"]
+    team.json("retry", best)
+    until(lambda: best in team.project.start("mesonctl", "approvals").stdout)
+    team.json("approve", best, "review", "--note", "still better")
+    assert team.ended(best)["state"] == "succeeded"
+    approvals = team.json("artifacts", "show", team.alias)["record"]["approvals"]
+    assert approvals[-1]["note"] == "still better"
+
+
 def test_earlier_day_and_retry_undo_no_promotion_or_rollback(team):
     team.write(CONTEST)
     team.ended(contest(team, 0.5, "--at", "2026-03-01"))

@@ -20,13 +20,14 @@ use crate::runs::family::{self, Family};
 
 /// Lets an alias name the version `to`, if the rules allow it. Returns a note if the alias keeps a later version.
 ///
-/// `entered_at` is when the run has reached the step.
-pub(crate) async fn promote(
+/// `entered_at` is when the run has reached the step. `store_record` is not called if the step fails, because a retry has other approvals.
+pub(crate) async fn promote<F: Future<Output = Result<(), EngineError>>>(
     node: &Node,
     run: &RunId,
     (alias, source): (&str, &Source),
     to: Version,
     entered_at: Timestamp,
+    store_record: impl Fn() -> F,
 ) -> Result<Option<String>, EngineError> {
     let has_records = cluster_has(node, ClusterVersion::DAYS).await?;
     let family = match has_records {
@@ -73,8 +74,9 @@ pub(crate) async fn promote(
         }
         let now = live.as_ref().map_or("nothing", |it| &it.version.id);
         match Promotion::decide(own.header.time(), &seen, live.as_ref()) {
-            Promotion::Move => {}
+            Promotion::Move => store_record().await?,
             Promotion::KeepLater => {
+                store_record().await?;
                 let (id, time) = (&to.id, record.map(|it| it.record.time).unwrap_or_default());
                 return Ok(Some(format!(
                     "{alias} stays {now}, which is of a later time, {time}; this run has stored {id}, and `mesonctl alias set {alias} {id}` makes it live"

@@ -191,7 +191,6 @@ async fn promote(
         task: task.to_string(),
         made_at: Timestamp(u64::MAX),
     };
-    node.recorder().record(order).await?;
     let source = Source {
         // The move of an alias is news also in the run of a file.
         depth: source.depth.or(Some(0)),
@@ -203,6 +202,7 @@ async fn promote(
         (alias, &source),
         version,
         entered_at,
+        || node.recorder().record(order.clone()),
     ));
     Ok((outputs, note.await?))
 }
