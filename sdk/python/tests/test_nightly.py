@@ -369,6 +369,10 @@ def test_record_outlives_a_retry_and_its_run(team):
     better = team.ended(contest(team, 0.95))["id"]
     assert team.json("alias", "set", team.alias, run) == {"id": shown["id"]}
     version = team.json("alias", "history", team.alias)["history"][1]["id"]
+    team.json("alias", "set", team.alias, better)
+    team.json("artifacts", "delete", team.name, shown["id"])
+    for command in ["back", team.alias], ["set", team.alias, run]:
+        assert f"the version {shown['id']} is deleted" in team.project.error("mesonctl", "alias", *command)
     team.json("alias", "delete", team.alias)
     team.json("artifacts", "delete", team.name, version)
     assert "which is deleted" in team.project.error("mesonctl", "alias", "set", team.alias, better)

@@ -151,13 +151,27 @@ impl Engine {
         digest: Option<&str>,
     ) -> Result<(Version, Option<ArtifactEntry>), EngineError> {
         let name = alias::artifact_of(alias);
+        let find = FindArtifact {
+            name: name.to_owned(),
+            id: id.to_owned(),
+            owner: Some(owner.clone()),
+        };
+        let entry = self.node.call(&ShardKey::artifact(name, id), find).await?;
         if let Some(digest) = digest {
             let earlier = history(&self.node, owner, alias).await?.into_iter();
-            if let Some(first) = earlier
-                .rev()
-                .find(|it| it.id == id && it.blob.digest == digest)
-            {
-                return Ok((first, None));
+            let is_same = |it: &Version| it.id == id && it.blob.digest == digest;
+            match (earlier.rev().find(is_same), &entry) {
+                (Some(first), Some(_)) => return Ok((first, None)),
+                // The versions in a history do not expire.
+                (Some(_), None) => {
+                    return Err(refusal(
+                        format!("the version {id} is deleted"),
+                        format!(
+                            "choose another one from `mesonctl alias history {alias}`, and use `mesonctl alias set`"
+                        ),
+                    ));
+                }
+                (None, _) => {}
             }
         }
         if id.starts_with('@')
@@ -170,13 +184,7 @@ impl Engine {
                 format!("name the id that `mesonctl alias history {name}{id}` shows"),
             ));
         }
-        let (place, name, id) = (ShardKey::artifact(name, id), name.to_owned(), id.to_owned());
-        let find = FindArtifact {
-            name: name.clone(),
-            id: id.clone(),
-            owner: Some(owner.clone()),
-        };
-        let entry = self.node.call(&place, find).await?;
+        let (name, id) = (name.to_owned(), id.to_owned());
         let entry = entry.ok_or(EngineError::ArtifactNotFound { name, id })?;
         if digest.is_some_and(|it| it != entry.blob.digest) {
             let reason = format!("the id {:?} has other content now", entry.id);
