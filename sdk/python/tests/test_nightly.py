@@ -424,3 +424,13 @@ def test_local_run_takes_its_world_and_leaks_nothing():
             night.with_options(**options).local()
     with pytest.raises(MesonError, match="it is for local"):
         night.submit()
+
+
+def test_local_run_refuses_a_time_that_the_clock_skips():
+    @workflow(schedule=meson.cron("30 2 * * *", timezone="Europe/Berlin"))
+    def early():
+        return listed(meson.scheduled_at())
+
+    with pytest.raises(MesonError, match="skips 02:30"):
+        early.with_options(at="2026-03-29").local()
+    assert f"{early.with_options(at='2026-10-25').local().result[0]:%H:%M %z}" == "02:30 +0200"

@@ -346,8 +346,10 @@ class _Local:
         url = text(call.fields.get("inputs", call.arguments)["url"], call, known)
         if "://" in url:
             raise MesonError(f"cannot read {url} with local(): it has no client for buckets; use submit(), or a path")
-        if not os.path.isabs(url) or not os.path.exists(url):
+        if not os.path.isabs(url):
             raise MesonError(f"cannot read {url}: it must be the absolute path of a file or folder")
+        if not os.path.exists(url):
+            raise MesonError(f"cannot read {url}: it does not exist, and local() does not wait")
         marker = call.fields["kind"]["command"]["external"].get("marker")
         if marker and not os.path.exists(os.path.join(url, marker)):
             raise MesonError(f"cannot read {url}: it has no {marker}, and local() does not wait")

@@ -101,7 +101,10 @@ def _time(given: str | None, cron: Mapping[str, str] | None) -> datetime:
         if "T" not in given:
             clock = cron["line"].split()[:-3] if cron else ["0", "0"]
             hour, minute, second = map(int, [*reversed(clock), "0"][:3])
-            return datetime.combine(date.fromisoformat(given), time(hour, minute, second), zone)
+            at = datetime.combine(date.fromisoformat(given), time(hour, minute, second), zone)
+            if at.astimezone(timezone.utc).astimezone(zone) != at:
+                raise MesonError(f"cannot use {given} with local(): its clock skips {at:%H:%M}; write the time too")
+            return at
         at = datetime.fromisoformat(given.replace("Z", "+00:00"))
         if at.tzinfo:
             return at.astimezone(zone) if cron else at
