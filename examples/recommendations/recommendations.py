@@ -57,8 +57,10 @@ def beats(model: Model, champion: Model | None, ratings: Path) -> bool:
 
 
 @meson.step(retries=3, retry_delay="1m")
-def recommend(model: Model, day: date, out: str) -> list[str]:
+def recommend(model: Model | None, day: date, out: str) -> list[str]:
     """Writes the best movies. The file has the name of the day, so a repeat replaces it."""
+    if model is None:
+        raise meson.MesonError("cannot recommend movies: there is no champion; repeat the day, and promote its model")
     best = sorted(model, key=lambda movie: (-model[movie], movie))[:3]
     file = Path(out, f"{day}.txt")
     file.parent.mkdir(parents=True, exist_ok=True)
@@ -79,7 +81,7 @@ def nightly(
     model = train(data)
     with meson.when(beats(model, meson.alias(CHAMPION), data)):
         with meson.when(review):
-            # A rejection would fail the run. With "keep", the night still gets its recommendations.
+            # A rejection would fail the run. With "keep", the champion makes the recommendations.
             choice = meson.approval("Promote the new model?", choices=["promote", "keep"], name="decide")["choice"]
         with meson.when(choice != "keep"):
             meson.promote(model, CHAMPION)

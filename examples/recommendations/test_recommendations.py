@@ -6,6 +6,8 @@ import make_ratings
 import pytest
 from recommendations import CHAMPION, nightly
 
+from meson import MesonError
+
 DAY = date(2026, 3, 1)
 WEAK = {"movie-0": 1.0}
 
@@ -27,3 +29,8 @@ def test_review_decides_about_a_better_model(folders, choice):
     night = nightly.with_options(at=DAY, aliases={CHAMPION: WEAK}, decisions={"decide": choice})
     run = night.local(**folders, review=True)
     assert run.aliases[CHAMPION] == (WEAK if choice == "keep" else run["train"].result)
+
+
+def test_night_without_a_champion_names_the_cause(folders):
+    with pytest.raises(MesonError, match="there is no champion"):
+        nightly.with_options(at=DAY, decisions={"decide": "keep"}).local(**folders, review=True)
