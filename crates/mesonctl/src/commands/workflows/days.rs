@@ -104,7 +104,7 @@ pub(crate) async fn list(client: &Client, args: DaysArgs, json: bool) -> Result<
 fn table(workflow: &str, found: &DayList) -> String {
     if found.days.is_empty() {
         return format!(
-            "workflow {workflow} has no time in this period, which by default begins at its deployment; --from shows earlier ones"
+            "the schedule of {workflow} has no time in this period; without --from, it begins at the deployment"
         );
     }
     let (mut table, mut counts) = (show::table(&["TIME", "STATE", "RUN", ""]), BTreeMap::new());
