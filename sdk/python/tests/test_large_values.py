@@ -131,3 +131,34 @@ def test_deep_output_of_a_program_names_the_limit(cluster, monkeypatch, tmp_path
     """
     with pytest.raises(meson.MesonError, match="more than 110 levels deep; write it to a file"):
         load(tmp_path, text).submit().result  # noqa: B018
+
+
+def test_lists_follow_a_run_with_a_large_parameter(project):
+    name = f"listed_{project.folder.name[-8:].replace('-', '_')}"
+    code = f"""
+ids, rate = param(default = list(range(1000))), param(default = 0.5)
+workflow(name = "{name}", params = [ids, rate], flow = approval("Go on?", name = "ask"))
+"""
+    project.write({"listed.star": code})
+
+    def found(condition):
+        listed = project.run("mesonctl", "--json", "runs", "--workflow", name, "--where", condition)
+        return [(it["id"], it["state"], it["retries"]) for it in json.loads(listed)["items"]]
+
+    def reaches(state, retries):
+        # The first conditions need no large parameter.
+        for condition in "true", "params.rate == 0.5", "params.ids[999] == 999", "size(params) == 2":
+            assert found(condition) == [(run, state, retries)]
+        assert found("params.rate > 1.0") == found("params.ids[999] == 0") == []
+
+    run = json.loads(project.run("mesonctl", "--json", "run", "listed.star"))["id"]
+    reaches("running", 0)
+    project.run("mesonctl", "pause", run)
+    reaches("paused", 0)
+    for retries in 0, 1:
+        project.run("mesonctl", "cancel", run)
+        project.start("mesonctl", "status", run, "--watch")
+        reaches("cancelled", retries)
+        project.run("mesonctl", "retry" if retries == 0 else "delete", run)
+    assert found("true") == []
+    assert project.start("mesonctl", "status", run).returncode == 2

@@ -2,7 +2,7 @@
 //!
 //! They are JSON text that all copies share. Decoded, a number needs 72 bytes, so large ones are decoded only for a while.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
@@ -77,11 +77,21 @@ impl Params {
         self.select(&|name, _| is_wanted(name))
     }
 
-    fn select(&self, is_wanted: &dyn Fn(&str, &str) -> bool) -> Values {
+    /// Returns the names of the values whose JSON passes a test. It decodes no value.
+    pub fn names_where(&self, passes: impl Fn(&str) -> bool) -> BTreeSet<String> {
+        let found = self.encoded().filter(|it| passes(it.1.get()));
+        found.map(|it| it.0).collect()
+    }
+
+    fn encoded(&self) -> impl Iterator<Item = (String, &RawValue)> {
         // The text comes from a map, and checksums protect it on its way.
         let all: BTreeMap<String, &RawValue> =
             serde_json::from_str(&self.0.json).unwrap_or_default();
-        let wanted = all.into_iter().filter(|it| is_wanted(&it.0, it.1.get()));
+        all.into_iter()
+    }
+
+    fn select(&self, is_wanted: &dyn Fn(&str, &str) -> bool) -> Values {
+        let wanted = self.encoded().filter(|it| is_wanted(&it.0, it.1.get()));
         let decode =
             |(name, it): (String, &RawValue)| Some((name, serde_json::from_str(it.get()).ok()?));
         wanted.filter_map(decode).collect()

@@ -73,8 +73,10 @@ fn delete_run(
             tx.delete(run_keys.record(&RecordKey::Status));
             tx.delete(keys::by_time(header.created_at, run));
             let by_workflow = keys::run_of(&header.workflow, header.created_at, run);
-            if tx.get(&by_workflow).is_some() {
-                tx.delete(by_workflow);
+            for key in [by_workflow, keys::brief(run)] {
+                if tx.get(&key).is_some() {
+                    tx.delete(key);
+                }
             }
             tx.delete(keys::ended(ended_at, run));
             tx.put(mark.clone(), Bytes::new());

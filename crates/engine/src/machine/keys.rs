@@ -8,6 +8,7 @@
 //! | `run/` id `\0s` | number of the newest event; the first event has number 1 |
 //! | `act/` id | an active run; its retention after the end, if its workflow sets one |
 //! | `stk/` id | [`Stuck`](super::Stuck): a stuck run |
+//! | `brief/` id | [`Brief`](super::Brief): what lists need of a run with large parameters |
 //! | `new/` !created id | empty; all runs, the newest first |
 //! | `end/` !ended id | ended runs, the latest first; the retention, if the workflow sets one |
 //! | `gone/` id | a deleted run with remaining keys; the next key to delete |
@@ -175,6 +176,10 @@ pub(crate) fn active(run: &RunId) -> Vec<u8> {
 
 pub(crate) fn stuck(run: &RunId) -> Vec<u8> {
     [STUCK, run.as_str().as_bytes()].concat()
+}
+
+pub(crate) fn brief(run: &RunId) -> Vec<u8> {
+    join("brief/", run.as_str())
 }
 
 pub(crate) fn by_time(created: Timestamp, run: &RunId) -> Vec<u8> {

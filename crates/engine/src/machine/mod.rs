@@ -45,6 +45,7 @@
 //! Data that an earlier release can read must have exactly the same effect in all releases. The
 //! tests in `recorded` replay the commands of each release and compare the state.
 
+mod briefs;
 mod command;
 mod definitions;
 mod delete;
@@ -79,6 +80,7 @@ use meson_core::run::RunEvent;
 use meson_core::run::record::CodecError;
 use meson_core::version::ClusterVersion;
 
+pub(crate) use self::briefs::Brief;
 use self::command::encode;
 pub use self::command::{
     ArtifactEntry, BundleMeta, Change, Command, Deleted, Deletion, OwnedArtifact, Response, Stuck,

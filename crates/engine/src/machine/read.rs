@@ -152,6 +152,13 @@ impl Reader {
             .transpose()
     }
 
+    pub(crate) fn brief(&self, run: &RunId) -> Result<Option<super::Brief>, EngineError> {
+        let stored = self.view.get(&keys::brief(run)).map_err(read_error)?;
+        stored
+            .map(|bytes| decode(&bytes).map_err(codec))
+            .transpose()
+    }
+
     /// Returns all stuck runs.
     pub(crate) fn all_stuck(&self) -> Result<Vec<(RunId, Stuck)>, EngineError> {
         let all = self.view.scan_live(keys::STUCK, None, usize::MAX);

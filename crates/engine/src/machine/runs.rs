@@ -18,7 +18,7 @@ use super::Fault;
 use super::command::{Response, Stuck, encode};
 use super::keys::{self, RunKeys};
 use super::stored::{read_header, read_number};
-use super::{Entry, news, profiles, tables};
+use super::{Brief, Entry, briefs, news, profiles, tables};
 
 /// The oldest generation of the layout from which this shard accepts derived ids of runs.
 #[derive(Default, Serialize, Deserialize)]
@@ -76,7 +76,7 @@ pub(super) fn create(
     let (id, created_at) = (header.id.clone(), header.created_at);
     let by_workflow = indexed.then(|| keys::run_of(&header.workflow, created_at, &id));
     let retention = encode_retention(header.retention);
-    let digest = header.definition.clone();
+    let (digest, brief) = (header.definition.clone(), Brief::of_new(&header)?);
     let records = meson_core::run::create(header)
         .iter()
         .map(|(key, record)| Ok((run.record(key), record.encode()?)))
@@ -91,6 +91,9 @@ pub(super) fn create(
     }
     tx.put(keys::by_time(created_at, &id), Bytes::new());
     tx.put(keys::active(&id), retention);
+    if let Some(brief) = brief {
+        tx.put(keys::brief(&id), brief);
+    }
     if let Some(key) = by_workflow {
         tx.put(key, Bytes::new());
     }
@@ -233,6 +236,7 @@ pub(super) fn append(
         return Ok(Response::NoSuchRun);
     };
     update_indexes(tx, run, &before, &after);
+    briefs::update(tx, run, &before, &after);
     if let Some(header) = header.filter(|_| ended) {
         news::run_ended(tx, &header, &after);
     }

@@ -51,7 +51,7 @@ impl ShardCall for ReadSummary {
 }
 
 pub(crate) fn summary(reader: &Reader, run: &RunId) -> Result<RunSummary, EngineError> {
-    Ok(RunInfo::read(reader, run)?.summary())
+    Ok(RunInfo::read(reader, run, |_| false)?.summary())
 }
 
 /// Returns the summary of a run in any shard. `None`: the run does not exist.
@@ -73,10 +73,22 @@ pub(crate) struct RunInfo {
 }
 
 impl RunInfo {
-    pub(crate) fn read(reader: &Reader, run: &RunId) -> Result<Self, EngineError> {
+    /// The header may lack the parameters that are not `needed`.
+    pub(crate) fn read(
+        reader: &Reader,
+        run: &RunId,
+        needed: impl Fn(&str) -> bool,
+    ) -> Result<Self, EngineError> {
+        let (header, status) = match reader.brief(run)? {
+            Some(it) if !it.omitted.iter().any(|name| needed(name)) => (it.header, it.status),
+            _ => (
+                reader.existing_header(run)?,
+                reader.status(run)?.unwrap_or_default(),
+            ),
+        };
         Ok(Self {
-            header: reader.existing_header(run)?,
-            status: reader.status(run)?.unwrap_or_default(),
+            header,
+            status,
             stuck: reader.stuck(run)?,
             shard: reader.shard().get(),
         })

@@ -295,7 +295,7 @@ impl ShardCall for ListRuns {
                     return Ok(page);
                 }
                 read += 1;
-                let item = match RunInfo::read(&reader, &run) {
+                let item = match RunInfo::read(&reader, &run, |name| filter.reads_param(name)) {
                     Ok(info) if self.hidden.contains(&info.header.owner) => None,
                     Ok(info) => {
                         let matches = filter.matches(&info, now, &mut spent);

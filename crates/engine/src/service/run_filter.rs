@@ -84,6 +84,12 @@ impl ParsedFilter {
         states.is_some_and(|states| states.split(',').all(is_active))
     }
 
+    pub(super) fn reads_param(&self, name: &str) -> bool {
+        self.condition
+            .as_ref()
+            .is_some_and(|it| reads_param(it, name))
+    }
+
     /// Returns whether a run matches. Adds the steps of the evaluation to `spent`.
     pub(super) fn matches(
         &self,
@@ -118,6 +124,11 @@ impl ParsedFilter {
     }
 }
 
+fn reads_param(condition: &Filter, name: &str) -> bool {
+    let mut references = condition.references().iter();
+    references.any(|it| it.root == "params" && it.path.first().is_none_or(|first| first == name))
+}
+
 /// Returns the variables that a condition reads.
 fn context(condition: &Filter, run: &RunInfo, now: Timestamp) -> Value {
     let RunInfo {
@@ -126,9 +137,8 @@ fn context(condition: &Filter, run: &RunInfo, now: Timestamp) -> Value {
         stuck,
         ..
     } = run;
-    let references = condition.references();
     let mut context = Map::new();
-    for reference in references {
+    for reference in condition.references() {
         let value = match reference.root.as_str() {
             "id" => json!(header.id),
             "workflow" => json!(header.workflow),
@@ -137,12 +147,10 @@ fn context(condition: &Filter, run: &RunInfo, now: Timestamp) -> Value {
             "owner" => json!(header.owner),
             "tags" => json!(header.tags),
             "params" => {
-                let is_read = |name: &str| {
-                    references.iter().any(|it| {
-                        it.root == "params" && it.path.first().is_none_or(|first| first == name)
-                    })
-                };
-                let params = header.params.only(is_read).into_iter();
+                let params = header
+                    .params
+                    .only(|name| reads_param(condition, name))
+                    .into_iter();
                 params.chain(header.compared_flags()).collect()
             }
             "started_at" => json!(header.started_at(status).map(Timestamp::to_rfc3339)),
