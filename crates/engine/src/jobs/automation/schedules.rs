@@ -25,6 +25,8 @@ use crate::runs::summary::{self, AwaitEnd};
 /// A backfill waits for the end of this many of its runs. It looks at the others after [`LOOK_AGAIN`].
 const AWAITED: usize = 16;
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// With many runs, the pause is this long for each one. So runs that wait for hours cost the same at any number.
+const PAUSE_PER_RUN: Duration = Duration::from_millis(25);
 
 /// A version of a workflow, with everything that the ids of its runs depend on.
 pub(super) struct Registered<'n> {
@@ -164,11 +166,11 @@ pub(super) async fn ended(
     let found = try_join_all(found).await?;
     let mut ended = BTreeSet::from_iter(found.iter().filter(|it| it.1.is_none()).map(|it| it.0));
     if ended.is_empty() {
-        let wait = if turns.len() > AWAITED {
-            LOOK_AGAIN
-        } else {
-            leader.node.timing().long_poll
-        };
+        let mut wait = leader.node.timing().long_poll;
+        if turns.len() > AWAITED {
+            let count = u32::try_from(turns.len()).unwrap_or(u32::MAX);
+            wait = wait.min(LOOK_AGAIN.max(PAUSE_PER_RUN * count));
+        }
         let end = |(turn, run): (Turn, RunId)| async move {
             let (key, until) = (
                 ShardKey::run(&run),
