@@ -299,6 +299,9 @@ def test_late_approval_compares_again(team):
     team.json("retry", worse)
     assert team.ended(worse)["state"] == "succeeded"
     assert team.champion() == "0.9"
+    # Its failed promotion has stored the version.
+    team.json("alias", "set", team.alias, worse)
+    assert team.champion() == "0.6"
 
 
 def test_record_has_the_approval_that_made_the_version_live(team):

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meson_artifacts::Stores;
 use meson_core::alias::{Named, artifact_of};
+use meson_core::definition::{Builtin, StepKind};
 use meson_core::expression::typed;
 use meson_core::ids::{RunId, TaskId};
 use meson_core::owner::Owner;
@@ -16,9 +17,9 @@ use meson_protocol::api::{
 };
 use serde_json::Value;
 
-use super::Engine;
+use super::{Coverage, Engine};
 use crate::catalog::aliases::{AliasEntry, ReadAliases, Version};
-use crate::catalog::artifacts::FindArtifact;
+use crate::catalog::artifacts::{FindArtifact, ListArtifacts};
 use crate::catalog::records::{self, Order, PutRecord, RecordEntry, Subject};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
@@ -39,6 +40,8 @@ const STORE_WITHIN: Duration = Duration::from_secs(5);
 const VALUE_BYTES: usize = 2 << 10;
 /// Maximum number of scores, of versions of data, and of approvals in a record.
 const MAX_ITEMS: usize = 1_000;
+/// Versions of one run that are read from each shard.
+const VERSIONS_OF_RUN: usize = 100;
 /// Number of digits with which users see a digest.
 const SHORT: usize = 12;
 
@@ -158,6 +161,11 @@ impl Engine {
         if let Some(found) = promotions.max_by_key(|it| (it.alias == alias, it.at)) {
             return Ok(found.version.clone());
         }
+        if !family.members.is_empty()
+            && let Some(stored) = self.stored_by_promotion(owner, name, run).await?
+        {
+            return Ok(Some(stored));
+        }
         // The run was deleted or retried. A version that a user has made of a run that still exists does not count.
         let is_gone = family.members.is_empty();
         let pick = |it: crate::machine::Stored<RecordEntry>| {
@@ -176,6 +184,34 @@ impl Engine {
             .iter()
             .find(|it| it.by.parse().is_ok_and(|task: TaskId| task.run == *run));
         Ok(moved.map(Version::named).or(recorded))
+    }
+
+    /// Returns the newest version that a step `promote` of a run has stored. The step may have failed afterwards.
+    async fn stored_by_promotion(
+        &self,
+        owner: &Owner,
+        name: &str,
+        run: &RunId,
+    ) -> Result<Option<Named>, EngineError> {
+        // The ids of these versions begin with that of the run.
+        let call = ListArtifacts {
+            name: Some(name.to_owned()),
+            after: Some((name.to_owned(), format!("{run}-"))),
+            limit: VERSIONS_OF_RUN,
+        };
+        let (found, _) = self.call_shared_shards(&call, Coverage::Whole).await?;
+        let definition = self.definition(run).await?;
+        let is_stored = |it: &ArtifactEntry| {
+            let kind = definition.step_named(&it.step).map(|(_, step)| &step.kind);
+            it.run == *run
+                && it.owner.as_ref() == Some(owner)
+                && matches!(kind, Some(StepKind::Builtin(Builtin::Promote(_))))
+        };
+        let stored = found.into_iter().flatten().filter(is_stored);
+        Ok(stored.max_by_key(|it| it.created_at).map(|it| Named {
+            id: it.id,
+            digest: it.blob.digest,
+        }))
     }
 
     /// Stores the record of a version, unless it has one or its run is gone.
