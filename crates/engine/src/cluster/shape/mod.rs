@@ -92,6 +92,7 @@ impl Present<'_> {
     ) -> Result<Change, ShapeError> {
         let layout = self.topology.layout.next(groups, now, random)?;
         let before = self.members();
+        check::succession(&members, &self.topology.removed)?;
         check::first_group(layout.groups())?;
         check_groups(layout.groups(), Some(&members))?;
         // A new node answers only after it was added.
