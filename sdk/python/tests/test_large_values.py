@@ -142,7 +142,7 @@ workflow(name = "{name}", params = [ids, rate], flow = approval("Go on?", name =
     project.write({"listed.star": code})
 
     def found(condition):
-        listed = project.run("mesonctl", "--json", "runs", "--workflow", name, "--where", condition)
+        listed = project.start("mesonctl", "--json", "runs", "--workflow", name, "--where", condition).stdout
         return [(it["id"], it["state"], it["retries"]) for it in json.loads(listed)["items"]]
 
     def reaches(state, retries):
@@ -151,7 +151,7 @@ workflow(name = "{name}", params = [ids, rate], flow = approval("Go on?", name =
             assert found(condition) == [(run, state, retries)]
         assert found("params.rate > 1.0") == found("params.ids[999] == 0") == []
 
-    run = json.loads(project.run("mesonctl", "--json", "run", "listed.star"))["id"]
+    run = json.loads(project.start("mesonctl", "--json", "run", "listed.star").stdout)["id"]
     reaches("running", 0)
     project.run("mesonctl", "pause", run)
     reaches("paused", 0)
