@@ -71,7 +71,7 @@ fn check_member(node: NodeId, Member { addr, http, .. }: &Member) -> Result<(), 
 }
 
 /// Checks the wanted nodes against those that have left.
-pub(crate) fn succession(wanted: &Members, retired: &BTreeSet<NodeId>) -> Result<(), ShapeError> {
+pub(super) fn succession(wanted: &Members, retired: &BTreeSet<NodeId>) -> Result<(), ShapeError> {
     match wanted.keys().find(|it| retired.contains(it)) {
         Some(node) => Err(ShapeError::new(
             ID,

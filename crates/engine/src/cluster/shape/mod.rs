@@ -29,7 +29,7 @@ use meson_protocol::api::ShapeProgress;
 use serde::{Deserialize, Serialize};
 
 pub use self::check::{check_groups, check_members};
-pub(crate) use self::check::{check_moves, lacking, succession};
+pub(crate) use self::check::{check_moves, lacking};
 pub use self::losses::losses;
 pub(crate) use self::moves::{Move, moves};
 pub(crate) use self::places::{PlacePlanner, must_move, needs_pool, targets};

@@ -5,9 +5,7 @@ use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapePool};
 use meson_protocol::survival::{Missing, weaknesses};
 
 use super::{Committed, members};
-use crate::cluster::shape::{
-    PlacePlanner, Present, check_members, check_moves, losses, moves, succession,
-};
+use crate::cluster::shape::{PlacePlanner, Present, check_members, check_moves, losses, moves};
 use crate::cluster::{monitor, other_nodes};
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::{Change, Topology};
@@ -132,13 +130,17 @@ impl ShardCall for Reshape {
                 let mut up = monitor::states_of(node, other_nodes(node)).await;
                 up.insert(node.consensus().node_id(), node.own_state());
                 let before = present.members();
-                succession(&members, &node.retired(topology, &before))?;
                 check_moves(&members, &before, |it| match &up.get(&it)?.moved_to {
                     Some(moved) => Some(moved.addr.clone()),
                     None => Some(before.get(&it)?.addr.clone()),
                 })?;
                 let is_up = |it| up.contains_key(&it) || node.is_up(it);
-                present.plan(members, groups, is_up, node.now(), || node.random())?
+                let topology = &Topology {
+                    removed: node.retired(topology, &before),
+                    ..topology.clone()
+                };
+                Present { topology, shards }
+                    .plan(members, groups, is_up, node.now(), || node.random())?
             }
         };
         let problem = topology.confined.problem(&change.layout, &change.members);
