@@ -320,7 +320,7 @@ pub(crate) fn unauthorized(message: impl Into<String>) -> Refusal {
         "unauthorized",
         message,
         "set MESON_TOKEN, or send `Authorization: Bearer TOKEN`; get a token with `mesonctl login`, or \
-         from an admin with `mesonctl token create`",
+         from an admin with `mesonctl token create`; with the cluster's secret, use `mesonctl context add --secret`",
     )
 }
 
