@@ -69,6 +69,11 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} cannot use the store of artifacts and logs"
+      - alert: MesonBackupLacking
+        expr: max(meson_backup_lacking) > 0
+        for: 15m
+        annotations:
+          summary: "The newest backup is old, or lacks shards: see /health"
       - alert: MesonCopiesMissing
         expr: sum(meson_copies_missing) > 0
         for: 30m

@@ -17,7 +17,7 @@
 //!
 //! No type of the `object_store` crate is public.
 //!
-//! Imports point down this list: `collecting`, `bundle`; `project`; `regions`, `lost_logs`, `marker`, `reports`, `external`;
+//! Imports point down this list: `collecting`, `bundle`; `project`; `regions`, `backups`, `lost_logs`, `marker`, `reports`, `external`;
 //! `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
 //! `store`, `cutting`, `seal`; `upload`, `download`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
 //! `temporary`, `hashing`, `locks`, `nfs`, `proxy`; `error`, `config`, `gate`; `digest`.
@@ -25,6 +25,7 @@
 mod archive;
 mod areas;
 mod backend;
+mod backups;
 mod blob;
 pub mod bundle;
 mod cache;

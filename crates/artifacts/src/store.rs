@@ -186,8 +186,15 @@ impl BlobStore {
         digest: &Digest,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, Error>> {
-        let (backend, object) = (self.backend.clone(), self.object(digest));
-        let start = (backend, object, range, false);
+        self.stream_object(self.object(digest), range)
+    }
+
+    pub(crate) fn stream_object(
+        &self,
+        object: String,
+        range: Range<u64>,
+    ) -> BoxStream<'static, Result<Bytes, Error>> {
+        let start = (self.backend.clone(), object, range, false);
         futures::stream::try_unfold(start, |(backend, object, mut range, known)| async move {
             if !known {
                 range.end = match backend.size(&object).await? {

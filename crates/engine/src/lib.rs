@@ -51,7 +51,9 @@ pub use foundation::coordinators::{Coordinators, PeerLink, PeerTraffic};
 pub use foundation::error::{EngineError, ErrorKind};
 pub use foundation::layout::{Group, Layout, ShardKey};
 pub use foundation::notifier::Notifier;
-pub use foundation::options::{EngineLimits, EngineOptions, EngineTiming, Retention, Traces};
+pub use foundation::options::{
+    Backups, EngineLimits, EngineOptions, EngineTiming, Retention, Traces,
+};
 pub use foundation::shape_error::ShapeError;
 pub use foundation::supervision::{AtLimit, Jobs};
 pub use foundation::topology::Topology;

@@ -77,6 +77,7 @@ fn write_backup(
     let text = serde_json::to_vec_pretty(&Manifest {
         unconfirmed: Vec::new(),
         missing: Vec::new(),
+        confined: Vec::new(),
         digests: BTreeMap::new(),
         format,
         taken_at: system::now().to_rfc3339(),

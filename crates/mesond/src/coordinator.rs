@@ -156,10 +156,20 @@ impl Coordinator {
         let store_problems =
             Vec::from_iter(stores.all().iter().map(|_| store::Problems::default()));
         let (warn, warnings) = watch::channel(Vec::from_iter(is_drill.then(|| DRILL.to_owned())));
+        options.dangers = protect(config.clone());
+        let (problems, lacking) = watch::channel(Vec::new());
+        // The store of a personal coordinator is on the disk of its data.
+        let every = config.backups.every().ok().flatten();
+        let every = every.filter(|_| !is_drill && config.shells.is_none());
+        options.backups = every.map(|every| meson_engine::Backups {
+            every,
+            keep: config.backups.keep.get().into(),
+            problems,
+        });
         options.warnings = [
             vec![certificates.warnings()],
             Vec::from_iter(store_problems.iter().map(store::Problems::subscribe)),
-            vec![warnings, protect(config.clone())],
+            vec![warnings, options.dangers.clone(), lacking],
         ]
         .concat();
         options.data = Some(data.clone());

@@ -48,6 +48,7 @@ mod reference;
 mod restore;
 mod standby;
 mod store;
+mod stored_backups;
 mod submitter;
 #[cfg(test)]
 mod supervision_tests;

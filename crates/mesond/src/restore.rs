@@ -11,11 +11,11 @@ use meson_core::version::ClusterVersion;
 use meson_engine::bootstrap::{new_incarnation, write_filled_record};
 use meson_engine::error::listed;
 use meson_engine::{ShardMachine, StoredState, Topology};
-use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, Part, digests, file};
+use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, Part, digests, file, file_name};
 
 use crate::config::{Config, ConfigError};
 use crate::notes::Notes;
-use crate::{takeover, topology};
+use crate::{stored_backups, takeover, topology};
 
 const SAME_GROUPS: &str = "use the shards and groups of the old cluster";
 
@@ -36,16 +36,41 @@ pub(crate) struct Options {
     /// Restore confined runs even onto nodes outside of their regions.
     #[arg(long)]
     unconfine: bool,
-    /// Folder that `mesonctl backup` has written.
-    #[arg(value_name = "DIR")]
+    /// `newest`, the name of a backup in the stores, or a folder that `mesonctl backup` has written.
+    #[arg(value_name = "BACKUP")]
     backup: PathBuf,
 }
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let config = Config::read(&options.config, options.node)?;
     let (id, data) = (config.node.id, &config.node.data);
-    let manifest = read(&options.backup)?;
     let (configured, mut raft) = topology::configured(&config)?;
+    let create_data = || {
+        let created = std::fs::create_dir_all(data);
+        created.with_context(|| format!("cannot create the data folder {}", data.display()))
+    };
+    let download;
+    let (folder, (mut manifest, skipped)) = match stored_backups::name_in(&options.backup) {
+        Some(name) => {
+            create_data()?;
+            download = tempfile::tempdir_in(data)?;
+            let voters = |shard| raft.voters.get(&ShardId::new(shard));
+            let needs = |shard| voters(shard).is_none_or(|it| it.contains(&raft.node_id));
+            let to = download.path();
+            (
+                to,
+                stored_backups::download(&config, name, needs, to).await?,
+            )
+        }
+        None => (&*options.backup, (read(&options.backup)?, Vec::new())),
+    };
+    let has_files = |shard: &u16| !manifest.missing.contains(shard) && !skipped.contains(shard);
+    for (shard, part) in skipped
+        .iter()
+        .flat_map(|it| Part::ALL.map(|part| (*it, part)))
+    {
+        manifest.digests.remove(&file_name(shard, part));
+    }
     ensure!(
         manifest.shards == raft.shards,
         "the backup has {} shards, but the configuration has {}; {SAME_GROUPS}",
@@ -61,8 +86,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         "{} has data already; use a new folder",
         data.display()
     );
-    std::fs::create_dir_all(data)
-        .with_context(|| format!("cannot create the data folder {}", data.display()))?;
+    create_data()?;
     let with_all_shards = Raft::single(raft.cluster_id.clone(), raft.node_id, raft.shards);
     if config.cluster.is_some() {
         raft.incarnation = new_incarnation();
@@ -71,8 +95,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         .map(|shard| {
             let files = Part::of_format(manifest.format)
                 .iter()
-                .map(|part| file(&options.backup, shard, *part))
-                .filter(|_| !manifest.missing.contains(&shard));
+                .map(|part| file(folder, shard, *part))
+                .filter(|_| has_files(&shard));
             (ShardId::new(shard), files.collect())
         })
         .collect();
@@ -85,7 +109,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     // The takeover reads all shards, also those of other regions.
     let has_all = raft.voters.values().all(|it| it.contains(&raft.node_id));
     write(if has_all { &raft } else { &with_all_shards })?;
-    check_digests(&options.backup, &manifest)?;
+    check_digests(folder, &manifest, has_files)?;
     let replicas = OfflineReplicas::open(&unfinished, &raft, Arc::new(ShardMachine))?;
     let mut topology = restored_topology(&replicas, configured, &manifest)?;
     let mut members = raft.members.clone();
@@ -107,7 +131,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         let taken = takeover::after_restore(
             &config,
             topology.layout(),
-            &manifest,
+            (&manifest, &skipped),
             &replicas,
             options.force,
         );
@@ -152,9 +176,12 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
 }
 
 /// Fails if a file is whole, but from another backup.
-fn check_digests(folder: &Path, manifest: &Manifest) -> anyhow::Result<()> {
-    let shards = (0..manifest.shards)
-        .filter(|it| !manifest.digests.is_empty() && !manifest.missing.contains(it));
+fn check_digests(
+    folder: &Path,
+    manifest: &Manifest,
+    has_files: impl Fn(&u16) -> bool,
+) -> anyhow::Result<()> {
+    let shards = (0..manifest.shards).filter(|it| !manifest.digests.is_empty() && has_files(it));
     let found = digests(folder, manifest.format, shards)
         .with_context(|| format!("cannot read {}", folder.display()))?;
     match manifest.digests.iter().find(|(name, it)| found.get(*name) != Some(it)) {

@@ -22,7 +22,8 @@ const CONFIG: &str = r#"
 "#;
 const JOBS: &str = "monitor the cluster; compare settings; follow addresses; identify the store; \
     erase replicas; grant repairs; change the shape of the cluster; migrate old data; merge logs; \
-    mark incomplete logs; delete old data; free replaced checkpoints; close former ids; follow signals (0); \
+    mark incomplete logs; delete old data; free replaced checkpoints; back up the cluster; \
+    close former ids; follow signals (0); \
     register artifacts; trace runs (0); run schedules, triggers and limits (0); stream events (0); verify data; \
     open new groups; record versions; tidy the records of versions; check the store; claim stores; send traces; \
     record first data; follow members; renew certificates; write the audit log";
@@ -103,7 +104,7 @@ async fn crash_jobs() -> Result<()> {
     let health: HealthView = client.get(url("health")).send().await?.json().await?;
     let names = Vec::from_iter(health.jobs.iter().map(|it| it.name.as_str()));
     assert_eq!((health.ready, names.join("; ").as_str()), (false, JOBS));
-    assert_eq!(metrics.jobs_failed.get(), 29);
+    assert_eq!(metrics.jobs_failed.get(), 30);
     for name in names {
         assert!(health.problems.iter().any(|it| it.contains(name)), "{name}");
         let line = format!("meson_job_crashes_total{{name={name:?}}} 6");

@@ -20,11 +20,11 @@ use crate::system;
 /// The clocks of the store and of the machine that took a backup may differ by this much.
 const CLOCKS_APART: Duration = Duration::from_secs(24 * 3_600);
 
-/// Moves the stores from the nodes of a backup to those of `config`. `replicas` has all shards. Returns the notes for this node.
+/// Moves the stores from the nodes of a backup to those of `config`. `replicas` has all shards but the `skipped` ones. Returns the notes for this node.
 pub(crate) async fn after_restore(
     config: &Config,
     layout: &Layout,
-    manifest: &Manifest,
+    (manifest, skipped): (&Manifest, &[u16]),
     replicas: &OfflineReplicas,
     force: bool,
 ) -> anyhow::Result<Notes> {
@@ -52,7 +52,7 @@ pub(crate) async fn after_restore(
                     (store, last?),
                     config,
                     layout,
-                    manifest,
+                    (manifest, skipped),
                     replicas,
                     force,
                 )
@@ -69,7 +69,7 @@ async fn take_over(
     (store, last): (&Store, Option<Marker>),
     config: &Config,
     layout: &Layout,
-    manifest: &Manifest,
+    (manifest, skipped): (&Manifest, &[u16]),
     replicas: &OfflineReplicas,
     force: bool,
 ) -> anyhow::Result<()> {
@@ -131,7 +131,8 @@ async fn take_over(
     }
     let taken_at =
         SystemTime::UNIX_EPOCH + Duration::from_millis(manifest.taken_at.parse::<Timestamp>()?.0);
-    let all = (0..layout.shards()).map(ShardId::new).collect();
+    let all = (0..layout.shards()).filter(|it| !skipped.contains(it));
+    let all = all.map(ShardId::new).collect();
     // A shard without a leader is older than its backup.
     let since = if manifest.gaps().is_empty() {
         taken_at - CLOCKS_APART

@@ -1,4 +1,4 @@
-//! The folder that `mesonctl backup` writes and `mesond restore` reads.
+//! The folder that `mesonctl backup` and the cluster write, and `mesond restore` reads.
 //!
 //! ```text
 //! backup.json           describes the backup; written last
@@ -100,6 +100,9 @@ pub struct Manifest {
     /// Shards of a partial backup that had no reachable replica. They have no files, and are restored empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<u16>,
+    /// Shards whose data must stay in some regions. Only a backup in the stores names them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confined: Vec<u16>,
     /// The [`digests`] of the files. Empty: the backup is from release 0.3 or earlier.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub digests: BTreeMap<String, String>,
@@ -116,7 +119,7 @@ impl Manifest {
             ),
             (
                 &self.missing,
-                "had no reachable replica, so the backup lacks all their runs",
+                "had no reachable replica or no store, so the backup lacks all their runs",
             ),
         ];
         let gaps = gaps.iter().filter(|(shards, _)| !shards.is_empty());
@@ -125,15 +128,29 @@ impl Manifest {
     }
 }
 
+/// Stands for the newest backup in the stores.
+pub const NEWEST: &str = "newest";
+
+/// Returns the name of a backup in the stores. Later backups have greater names.
+#[must_use]
+pub fn stored_name(taken_at: &str) -> String {
+    taken_at.replace(':', "")
+}
+
 /// Returns the path of a part of a shard.
 #[must_use]
 pub fn file(folder: &Path, shard: u16, part: Part) -> PathBuf {
+    folder.join(file_name(shard, part))
+}
+
+#[must_use]
+pub fn file_name(shard: u16, part: Part) -> String {
     let ending = if part == Part::Runs {
         "runs"
     } else {
         part.name()
     };
-    folder.join(format!("shard-{shard}.{ending}"))
+    format!("shard-{shard}.{ending}")
 }
 
 /// Returns the SHA-256 of each file of these shards, by the name of the file. They show that the files belong together.

@@ -36,7 +36,7 @@ fn replicated(site: &Site, workflow: &str, node: u64) -> String {
 
 #[test]
 fn one_survivor_continues_without_its_majority() {
-    let [backup, recover, status] = commands("runbooks/majority-lost.md");
+    let [backup, _, status, _, recover] = commands("runbooks/majority-lost.md");
     let mut site = Site::start("three-nodes.toml");
     let run = replicated(&site, HELLO, 1);
     site.node(1).refuses(&recover, "node 1 is running");
@@ -125,7 +125,7 @@ fn region_is_given_up_for_good() {
 }
 
 /// Returns another site with the secret and the store of this one.
-fn copy_of(site: &Site, name: &str, node: u64) -> Site {
+pub(super) fn copy_of(site: &Site, name: &str, node: u64) -> Site {
     let mut copy = site.beside(name, "one-node.toml");
     site.copy(&site.node(1), "data/one-node/secret", &copy.node(1));
     copy.urls = [(node, copy.urls[&1].clone())].into();
@@ -134,7 +134,7 @@ fn copy_of(site: &Site, name: &str, node: u64) -> Site {
 
 #[test]
 fn only_a_restore_takes_the_store_from_its_cluster() {
-    let [restore, drill] = commands("backup.md");
+    let [_, restore, drill] = commands("backup.md");
     let mut site = Site::start("one-node.toml");
     let run = replicated(&site, HELLO, 1);
     let waiting = site
@@ -236,7 +236,7 @@ fn store_that_is_not_mounted_is_reported() {
 
 #[test]
 fn restore_replaces_a_task_from_after_the_backup() {
-    let [restore, _] = commands("backup.md");
+    let [_, restore, _] = commands("backup.md");
     let mut site = Site::start("one-node.toml");
     let workflow = r#"
 a = command(run = "echo n=$(cat HERE/value) >> $MESON_OUTPUT", outputs = ["n"])

@@ -4,8 +4,9 @@
 //! * `growth`: changes of its shape. * `chaos`, `layouts`, `mistakes`, `verdicts`: `mesonctl chaos`.
 //! * `stores`: a store for each region. * `residency`: data that stays in its region.
 //! * `independence`: a region that is cut off, and one that is destroyed.
-//! * `verification`: damaged data. * `local_reads`: what a region sees. * `nightly`: the referee for a nightly job.
+//! * `backups`: those in the stores. * `verification`: damaged data. * `local_reads`: what a region sees. * `nightly`: the referee for a nightly job.
 
+mod backups;
 mod chaos;
 mod copies;
 mod disasters;

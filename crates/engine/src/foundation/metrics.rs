@@ -55,6 +55,7 @@ pub struct Metrics {
     pub blobs_deleted: Counter,
     pub copies_missing: Gauge<i64, AtomicI64>,
     pub copies_lost: Gauge<i64, AtomicI64>,
+    pub backup_lacking: Gauge<i64, AtomicI64>,
     pub store_up: Gauge<i64, AtomicI64>,
     pub notifications_sent: Counter,
     pub notifications_given_up: Counter,
@@ -166,6 +167,10 @@ impl Metrics {
             copies_lost: all.metric(
                 "copies_lost",
                 "Artifacts, aliases, workflows and active runs in the shards led here with a file that no store has",
+            ),
+            backup_lacking: all.metric(
+                "backup_lacking",
+                "1 if the newest backup in the stores is older than two intervals, or lacks shards",
             ),
             store_up: all.metric(
                 "store_up",

@@ -50,6 +50,10 @@ pub struct EngineOptions {
     /// Problems from outside the engine, such as a certificate that expires soon. The node's health
     /// and its cluster status list them, but the node stays ready.
     pub warnings: Vec<watch::Receiver<Vec<String>>>,
+    /// The ways in which steps can read the files of this coordinator.
+    pub dangers: watch::Receiver<Vec<String>>,
+    /// `None`: this node takes no backups while it leads, and reports no old ones.
+    pub backups: Option<Backups>,
     /// The data folder, to keep the topology. `None`: it is not kept.
     pub data: Option<PathBuf>,
     /// The stores of artifacts and logs. `None`: nothing is deleted or copied there.
@@ -101,6 +105,16 @@ pub struct EngineOptions {
     pub limits: EngineLimits,
 
     pub timing: EngineTiming,
+}
+
+/// The backups that the cluster writes into its stores.
+#[derive(Debug, Clone)]
+pub struct Backups {
+    pub every: Duration,
+    /// Number of backups to keep.
+    pub keep: usize,
+    /// Gets the texts for the health.
+    pub problems: watch::Sender<Vec<String>>,
 }
 
 /// Where a coordinator listens.
@@ -286,6 +300,8 @@ impl EngineOptions {
             follows_members: false,
             authority: watch::channel(None).1,
             warnings: Vec::new(),
+            dangers: watch::channel(Vec::new()).1,
+            backups: None,
             data: None,
             stores: None,
             is_one_machine: false,

@@ -3,6 +3,7 @@
 pub(crate) mod agreement;
 pub(crate) mod artifacts;
 pub(crate) mod automation;
+pub(crate) mod backups;
 pub(crate) mod copies;
 pub(crate) mod former_ids;
 pub(crate) mod migration;

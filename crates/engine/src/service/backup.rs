@@ -8,7 +8,6 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use meson_consensus::{Consistency, FrameStream, NodeId, ReplicaLog, Shard, Urgency, View};
-use meson_core::automation::WORKFLOW_TABLES;
 use meson_protocol::backup::{NO_REPLICA, Part};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,8 +17,9 @@ use crate::cluster::recovery::Survey;
 use crate::cluster::{other_nodes, wire};
 use crate::foundation::boxed;
 use crate::foundation::error::EngineError;
+use crate::jobs::backups::copy::contains;
 use crate::jobs::retention::backups;
-use crate::machine::{Reader, codec, keys};
+use crate::machine::{Reader, codec};
 use crate::pools::messages::Opening;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
@@ -53,20 +53,6 @@ fn part_named(name: &str) -> Result<Part, EngineError> {
         reason: format!("unknown part {name:?}"),
         remedy: format!("use one of {}", Part::ALL.map(Part::name).join(", ")),
     })
-}
-
-fn contains(part: Part, key: &[u8]) -> bool {
-    let is_shared = key.starts_with(keys::BUNDLES) || key.starts_with(keys::ARTIFACTS);
-    let entry = key.strip_prefix(keys::ENTRIES).unwrap_or_default();
-    let is_of_workflow = WORKFLOW_TABLES
-        .iter()
-        .any(|it| entry.starts_with(it.as_bytes()));
-    match part {
-        Part::Workflows => is_of_workflow,
-        Part::Runs => !is_shared && !is_of_workflow,
-        Part::RunsAndWorkflows => !is_shared,
-        Part::Shared => is_shared,
-    }
 }
 
 impl Engine {
@@ -205,7 +191,7 @@ impl Engine {
         let state = Reader::of_view(Arc::clone(&view));
         // A shard without a leader cannot commit this.
         let keeping = (matches!(part, Part::Runs | Part::RunsAndWorkflows) && !unconfirmed)
-            .then(|| tokio::spawn(backups::keep(Node::clone(&self.node), shard, state)));
+            .then(|| tokio::spawn(backups::keep(Node::clone(&self.node), shard, state, None)));
         let failure = futures::stream::iter(keeping).filter_map(|task| async move {
             let kept = task.await.map_err(codec).and_then(|it| it);
             kept.err().map(|error| Err(io::Error::other(error)))

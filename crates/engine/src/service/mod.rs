@@ -152,6 +152,7 @@ impl Engine {
         crate::jobs::copies::start(&jobs, &node);
         crate::jobs::migration::start(&jobs, &node);
         retention::start(&jobs, &node);
+        crate::jobs::backups::start(&jobs, &node);
         crate::jobs::former_ids::start(&jobs, &node);
         signals::start(&jobs, &node, node.signals());
         crate::jobs::artifacts::start(&jobs, &node);

@@ -7,6 +7,7 @@
 //! Imports: the libraries whose settings these types contain, and `system`.
 
 mod access;
+mod backups;
 mod cache;
 mod cluster;
 mod failover;
@@ -47,6 +48,7 @@ use meson_core::definition::Replication;
 use meson_engine::{Group, Layout};
 use serde::Deserialize;
 
+use self::backups::Backups;
 pub(crate) use self::cluster::Cluster;
 pub(crate) use self::failover::Failover;
 pub(crate) use self::http::{Http, Tls};
@@ -117,6 +119,8 @@ pub(crate) struct Config {
     pub(crate) retention: Retention,
     #[serde(default)]
     pub(crate) verification: Verification,
+    #[serde(default)]
+    pub(crate) backups: Backups,
     #[cfg_attr(test, schemars(with = "reference::Store"))]
     pub(crate) store: StoreSections,
     /// The reference has a section for each kind of pool.
@@ -298,6 +302,7 @@ impl Config {
         self.snapshots.check()?;
         self.retention.read()?;
         self.verification.every()?;
+        self.backups.every()?;
         self.runs.check()?;
         self.failover.check()?;
         self.traces.collector()?;

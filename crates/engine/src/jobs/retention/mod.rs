@@ -150,7 +150,7 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused profiles, trying again later");
     }
     let restorable = node.now().before(node.retention().idle_blobs);
-    if is_interval && let Err(error) = backups::release(&leader, restorable).await {
+    if is_interval && let Err(error) = backups::release(&leader, |it| it.at < restorable).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot release the checkpoints of old backups, trying again later");
     }
 }

@@ -46,7 +46,7 @@ pub(crate) async fn cluster_id(
 }
 
 /// Returns the stores, except those that belong to another cluster. A store that does not respond gives an error in its place.
-pub(super) async fn own_stores(node: &Node) -> Result<Vec<Result<Store, Error>>, EngineError> {
+pub(crate) async fn own_stores(node: &Node) -> Result<Vec<Result<Store, Error>>, EngineError> {
     let Some(stores) = &node.options().stores else {
         return Ok(Vec::new());
     };

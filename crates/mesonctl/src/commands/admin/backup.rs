@@ -103,6 +103,7 @@ pub(crate) async fn run(
         .map_err(failed)?,
         unconfirmed,
         missing,
+        confined: Vec::new(),
     };
     let text = serde_json::to_vec_pretty(&manifest).unwrap_or_default();
     File::create(unfinished.join(MANIFEST))
