@@ -78,6 +78,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
             )));
         }
     }
+    let is_repeated = options.lost.iter().all(|it| notes.lost.contains(it));
     notes.lost.extend(&options.lost);
     let lost: BTreeSet<_> = notes.lost.iter().copied().map(NodeId::new).collect();
     let survey = survey(&config, Survey::new(own, logs), &members, &lost).await?;
@@ -90,6 +91,10 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
             .push(shard);
     }
     if plan.keys().all(|it| *it == Remedy::Nothing) {
+        if is_repeated {
+            println!("the recovery is done already");
+            return Ok(());
+        }
         return Err(refused(
             "each shard has a majority without these nodes; start this node, and use `mesonctl cluster remove`",
         ));

@@ -25,9 +25,12 @@ pub(super) fn blocks<const N: usize>(page: &str, heading: &str) -> [String; N] {
     let blocks = section
         .split("```")
         .filter_map(|it| it.strip_prefix("sh\n"));
-    Vec::from_iter(blocks.map(str::to_owned))
-        .try_into()
-        .unwrap()
+    // A block in a list is indented.
+    let outdented = |block: &str| {
+        let indent = &block[block.trim_end_matches(' ').len()..];
+        format!("\n{block}").replace(&format!("\n{indent}"), "\n")[1..].to_owned()
+    };
+    Vec::from_iter(blocks.map(outdented)).try_into().unwrap()
 }
 
 pub(super) struct Fleet {

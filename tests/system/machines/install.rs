@@ -226,32 +226,6 @@ fn machines_with_new_addresses_replace_and_join_under_load() {
 }
 
 #[test]
-fn rebuilt_machines_join_a_recovered_node_with_their_old_names() {
-    let Some(mut fleet) = Fleet::installed(name) else {
-        return;
-    };
-    for lost in &NODES[1..] {
-        fleet.machines.get_mut(*lost).unwrap().wipe().unwrap();
-    }
-    run(fleet.on(NODES[0]), "systemctl stop mesond");
-    let recover = "mesond recover --config /etc/meson/cluster.toml --node 1 --lost 2,3";
-    let recover = format!("setpriv --reuid meson --regid meson --init-groups {recover}");
-    run(fleet.on(NODES[0]), &recover);
-    run(fleet.on(NODES[0]), "systemctl start mesond");
-    fleet.awaits("mesonctl cluster shape", "node-1");
-
-    fleet.rebuild(&NODES[1..]);
-    let prepare = format!(
-        "mesonctl cluster prepare example --hosts {}",
-        NODES.join(",")
-    );
-    let printed = fleet.types(&prepare);
-    assert!(printed.contains("add node 5 at node-3"), "{printed}");
-    NODES[1..].iter().for_each(|it| drop(fleet.install(it)));
-    fleet.wait_until_well(3);
-}
-
-#[test]
 fn install_restarts_a_node_whose_program_was_replaced() {
     let Some(fleet) = Fleet::installed(name) else {
         return;

@@ -2,6 +2,7 @@
 //! `install` and `truth` use the commands of the manual on a `fleet` with systemd. `nightly` operates the example of the guide.
 
 mod cluster;
+mod emergencies;
 mod fleet;
 mod install;
 mod nightly;

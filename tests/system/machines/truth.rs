@@ -69,7 +69,7 @@ fn node_without_the_store_writes_nothing_and_serves_all() {
     fleet.types(&format!("{CHECK} --trial"));
 }
 
-fn add_settings(fleet: &Fleet, text: &str) {
+pub(super) fn add_settings(fleet: &Fleet, text: &str) {
     let file = fleet.on("laptop").file("example/cluster.toml");
     fs::write(&file, fs::read_to_string(&file).unwrap() + text).unwrap();
 }

@@ -30,11 +30,13 @@ pub(super) fn check(file: &MachineFile, layout: &Layout, options: &Options) -> a
             installed(SECRET).display()
         )));
     }
-    let number = read_to_string(installed(NODE_FILE)).unwrap_or_default();
-    let number = number
-        .lines()
-        .find_map(|it| it.trim().strip_prefix("MESON_NODE="));
-    if let Some(number) = number.filter(|it| *it != node.to_string()) {
+    let number = installed_number();
+    if !options.lost.is_empty() && number.is_none() {
+        return Err(refusal(
+            "this machine has no node; use --lost on one that has survived",
+        ));
+    }
+    if let Some(number) = number.filter(|it| *it != node.to_string() && options.restore.is_none()) {
         return Err(refusal(format!(
             "the file is for node {node} on {host}, but this machine is node {number}; use the file of this machine"
         )));
@@ -62,6 +64,13 @@ pub(super) fn check(file: &MachineFile, layout: &Layout, options: &Options) -> a
         ));
     }
     Ok(())
+}
+
+/// Returns the number of the node on this machine.
+pub(super) fn installed_number() -> Option<String> {
+    let text = read_to_string(installed(NODE_FILE)).ok()?;
+    let mut lines = text.lines();
+    lines.find_map(|it| Some(it.trim().strip_prefix("MESON_NODE=")?.to_owned()))
 }
 
 fn is_this_machine(host: &str) -> bool {

@@ -6,8 +6,10 @@
 //!
 //! * [`guards`]: refuse the file of another machine or cluster. [`layout`]: the paths in a configuration.
 //! * [`host`]: changes this machine, or prints what it would change. [`folders`]: the data folder and the shared ones.
+//! * [`emergency`]: restores a backup, or gives up lost nodes.
 //! * [`service`]: the systemd unit, and the running node. [`submitters`]: those of the users of Slurm pools.
 
+mod emergency;
 mod folders;
 mod guards;
 mod host;
@@ -47,6 +49,12 @@ pub(crate) struct Options {
     /// Accept a store that is not that of the cluster. If it replaces one, the earlier logs and files cannot be read any more.
     #[arg(long)]
     new_store: bool,
+    /// Replace the data of this machine by a backup: `newest`, its name in the stores, or its folder.
+    #[arg(long, value_name = "BACKUP")]
+    restore: Option<String>,
+    /// Continue without these nodes, whose loss has cost a majority. They can never return.
+    #[arg(long, value_delimiter = ',', value_name = "NUMBER,NUMBER…", conflicts_with_all = ["restore", "no_start"])]
+    lost: Vec<u64>,
 }
 
 fn refusal(problem: impl std::fmt::Display) -> anyhow::Error {
@@ -122,7 +130,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     }
 
     let running = submitters.start_for_check(&program, options.dry_run)?;
-    let tried = try_files(&mut host, &file, &program, &options).await;
+    let tried = try_files(&mut host, &file, (&program, &layout.data), &options).await;
     drop(running);
     if tried.is_err() {
         host.undo_files();
@@ -155,7 +163,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
 async fn try_files(
     host: &mut Host,
     file: &MachineFile,
-    program: &Path,
+    (program, data): (&Path, &Path),
     options: &Options,
 ) -> anyhow::Result<()> {
     for (name, text) in file.files.iter().filter(|(name, _)| *name != CONFIGURATION) {
@@ -170,11 +178,25 @@ async fn try_files(
             _ => host.write(&path, text, true)?,
         }
     }
+    let (next, text) = (installed("cluster.next.toml"), &file.files[CONFIGURATION]);
+    if !options.dry_run {
+        host.put(&next, text, true)?;
+    }
+    let number = file.node;
+    let node = emergency::Node {
+        host,
+        program,
+        number,
+        data,
+    };
+    if let Some(backup) = &options.restore {
+        node.restore(&next, backup)?;
+    } else if !options.lost.is_empty() {
+        node.recover(&options.lost)?;
+    }
     if options.dry_run {
         return Ok(());
     }
-    let (next, text) = (installed("cluster.next.toml"), &file.files[CONFIGURATION]);
-    host.put(&next, text, true)?;
     let mut check = host.command(program);
     check
         .args(["check", "--node", &file.node.to_string(), "--config"])

@@ -60,6 +60,18 @@ fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
     run(Command::new("systemctl").args(arguments))
 }
 
+/// Stops the node, if this machine has one.
+pub(super) fn stop() -> anyhow::Result<()> {
+    match Path::new(UNIT_FILE).exists() {
+        true => systemctl(&["stop", "mesond"]),
+        false => Ok(()),
+    }
+}
+
+pub(super) fn start_again() -> anyhow::Result<()> {
+    systemctl(&["start", "mesond"])
+}
+
 /// Returns whether the node runs, but not with the file that `program` is now. An upgrade replaces that file.
 pub(super) fn runs_another_program(program: &Path) -> bool {
     let file = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));

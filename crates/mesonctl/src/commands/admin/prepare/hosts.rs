@@ -197,6 +197,31 @@ impl Settings {
         Ok(members)
     }
 
+    /// Gives each member a number above `highest`, also where it is a witness.
+    pub(super) fn renumber(&mut self, highest: u64) -> Result<(), String> {
+        let old = Vec::from_iter(self.members()?.iter().map(|it| it.id));
+        let first = old.iter().copied().fold(highest, u64::max) + 1;
+        let new = |id: Option<i64>| {
+            let mut numbers = old.iter().zip(first..);
+            let found = numbers.find(|it| i64::try_from(*it.0).ok() == id)?;
+            i64::try_from(found.1).ok()
+        };
+        for member in self.tables()?.iter_mut() {
+            let id = member.get("id").and_then(Item::as_integer);
+            member["id"] = value(new(id).ok_or("a member in cluster.toml has no valid `id`")?);
+        }
+        let groups = self.0["cluster"].get_mut("group");
+        let groups = groups.and_then(Item::as_array_of_tables_mut);
+        let witnesses = groups.into_iter().flat_map(ArrayOfTables::iter_mut);
+        let witnesses = witnesses.filter_map(|it| it.get_mut("witnesses")?.as_array_mut());
+        for witness in witnesses.flat_map(toml_edit::Array::iter_mut) {
+            if let Some(number) = new(witness.as_integer()) {
+                *witness = number.into();
+            }
+        }
+        Ok(())
+    }
+
     /// Adds the machines that are no members yet. Their numbers are above `highest` too.
     pub(super) fn add(&mut self, listed: &[Listed], highest: u64) -> Result<(), String> {
         let members = self.members()?;
@@ -271,6 +296,15 @@ mod tests {
         );
         assert!(settings.to_string().starts_with("[cluster] # mine"));
         assert_eq!(settings.table()["store"]["url"].as_str(), Some("x"));
+    }
+
+    #[test]
+    fn new_numbers_reach_the_witnesses() {
+        let groups = "[[cluster.group]]\nwitnesses = [1]\n[[cluster.group]]\nshards = 1\n";
+        let mut settings = Settings::parse(&format!("{FILE}{groups}")).unwrap();
+        settings.renumber(6).unwrap();
+        let expected = format!("{FILE}{groups}").replace("id = 1", "id = 7");
+        assert_eq!(settings.to_string(), expected.replace("[1]", "[7]"));
     }
 
     #[test]

@@ -38,6 +38,9 @@ pub(crate) struct Options {
     /// Give the number of a stopped or lost node to another machine. Can be repeated.
     #[arg(long, value_name = "OLD=NEW")]
     replace: Vec<String>,
+    /// Give all nodes of a lost cluster new numbers, and print the commands that restore this backup.
+    #[arg(long, value_name = "BACKUP")]
+    restore: Option<String>,
     /// Print what would change, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -54,6 +57,9 @@ struct Outcome {
     notes: Vec<String>,
     /// The machines whose file is new or has changed.
     install: Vec<Machine>,
+    /// The backup that they must restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restore: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -100,6 +106,7 @@ pub(crate) async fn run(
     let mut outcome = Outcome {
         cluster: name.clone(),
         dry_run: options.dry_run,
+        restore: options.restore.clone(),
         ..Outcome::default()
     };
     let (mut running, mut highest) = (None, folder.highest_node());
@@ -114,6 +121,21 @@ pub(crate) async fn run(
             let step = format!("delete the member {node} at {host}, which has left the cluster");
             outcome.steps.push(step);
         }
+    }
+    if options.restore.is_some() {
+        if is_new {
+            return Err(refusal(
+                "a restore needs the folder of the old cluster, with its secret",
+            ));
+        }
+        if running.is_some() {
+            return Err(refusal(
+                "the cluster works; to replace it by a backup, first run `systemctl stop mesond` on each machine",
+            ));
+        }
+        outcome.notes.clear();
+        outcome.steps.push("give each node a new number".to_owned());
+        settings.renumber(highest).map_err(refusal)?;
     }
     settings.add(&listed, highest).map_err(refusal)?;
     let members = settings.members().map_err(refusal)?;
@@ -147,9 +169,13 @@ impl Outcome {
             lines.push("the files of all machines are up to date".to_owned());
         } else {
             lines.push("\nnext, in this order:".to_owned());
+            let restore = self.restore.as_deref().map(readable_shell_word);
+            let restore = restore
+                .map(|it| format!("--restore {it} "))
+                .unwrap_or_default();
             let command = |it: &Machine| {
                 format!(
-                    "  ssh root@{} mesond install - < {}",
+                    "  ssh root@{} mesond install {restore}- < {}",
                     it.host,
                     readable_shell_word(&it.file.to_string_lossy())
                 )
