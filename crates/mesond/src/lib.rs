@@ -45,6 +45,7 @@ mod recover;
 #[cfg(test)]
 #[path = "../../../docs/reference/generate.rs"]
 mod reference;
+mod report;
 mod restore;
 mod standby;
 mod store;
@@ -87,9 +88,11 @@ enum Command {
     Install(install::Options),
     /// Try the store, the pools, the certificates, the permissions and the other nodes of a configuration, and start nothing.
     Check(check::Options),
+    /// Print the status, the settings and the log of this node for a bug report, without secrets.
+    Report(report::Options),
     /// Submit Slurm jobs as the user of this process, for a coordinator with another user on this machine.
     Submitter(submitter::Options),
-    /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
+    /// Create the data of a new node from a backup, before the node starts.
     Restore(restore::Options),
     /// Name the secrets that steps of release 0.5 have left readable in a backup. Prints no values.
     FindSecrets(find_secrets::Options),
@@ -138,7 +141,10 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
         .init();
     meson_certs::install_crypto();
     // These only print a report. The others must not end without a reason.
-    if matches!(command, Command::Check(_) | Command::FindSecrets(_)) {
+    if matches!(
+        command,
+        Command::Check(_) | Command::FindSecrets(_) | Command::Report(_)
+    ) {
         meson_procfs::exit_if_output_is_closed();
     }
     let outcome = match command {
@@ -146,6 +152,7 @@ pub fn main(interface: &'static [WebFile]) -> ExitCode {
         Command::Start(it) => system::run(coordinator::run(it.config, it.node, interface)),
         Command::Check(options) => system::run(check::run(options)),
         Command::Install(options) => system::run(install::run(options)),
+        Command::Report(options) => system::run(report::run(options)),
         Command::Submitter(options) => system::run(submitter::run(options)),
         Command::Restore(options) => system::run(restore::run(options)),
         Command::FindSecrets(options) => find_secrets::run(&options),

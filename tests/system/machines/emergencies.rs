@@ -67,3 +67,26 @@ fn lost_cluster_returns_from_its_own_backup() {
     assert_eq!(fleet.types(&format!("mesonctl logs {id}")), log);
     fleet.types("mesonctl run note.star --wait");
 }
+
+#[test]
+fn bug_report_has_the_status_and_no_secret() {
+    let Some(fleet) = Fleet::prepared(name) else {
+        return;
+    };
+    let hook = "\n[notify.team]\ncommand = [\"/bin/true\", \"--password=hush-hush\"]\n";
+    add_settings(&fleet, hook);
+    fleet.types("mesonctl cluster prepare example");
+    NODES.into_iter().for_each(|it| drop(fleet.install(it)));
+    fleet.wait_until_well(3);
+    let [command] = blocks("monitoring.md", "Report a bug");
+    let secret = fleet.types("cat example/certs/secret");
+    for parts in [["\"shards\"", "meson_store_up 1"], ["== log", "== /health"]] {
+        fleet.types(&command);
+        let report = run(fleet.on("node-1"), "cat node-1.txt");
+        for part in parts.into_iter().chain(["[notify.team]", "node-2:7071"]) {
+            assert!(report.contains(part), "{part}: {report}");
+        }
+        assert!(!report.contains("hush") && !report.contains(secret.trim()));
+        run(fleet.on("node-1"), "systemctl stop mesond");
+    }
+}

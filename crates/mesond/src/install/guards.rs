@@ -67,7 +67,7 @@ pub(super) fn check(file: &MachineFile, layout: &Layout, options: &Options) -> a
 }
 
 /// Returns the number of the node on this machine.
-pub(super) fn installed_number() -> Option<String> {
+pub(crate) fn installed_number() -> Option<String> {
     let text = read_to_string(installed(NODE_FILE)).ok()?;
     let mut lines = text.lines();
     lines.find_map(|it| Some(it.trim().strip_prefix("MESON_NODE=")?.to_owned()))

@@ -23,6 +23,7 @@ use std::path::{Component, Path, PathBuf};
 use anyhow::Context;
 use meson_protocol::machine_file::{CONFIGURATION, FORMAT, KEYS, MachineFile};
 
+pub(crate) use self::guards::installed_number;
 use self::host::Host;
 use self::layout::Layout;
 use self::submitters::Submitters;
