@@ -38,6 +38,7 @@ pub(crate) async fn rounds(
     let outcome = run(&plan)
         .await
         .expect("the binaries are built: cargo build --workspace --bins");
+    assert_eq!(outcome.history.abort(), None);
     let left = meson_launcher::left::find(folder.path(), "");
     assert!(left.is_empty(), "processes are left: {left:?}");
     let broken: Vec<String> = outcome.violations.iter().map(ToString::to_string).collect();

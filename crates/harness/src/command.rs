@@ -377,6 +377,9 @@ async fn run_here(
                 .await
                 .with_context(|| format!("{name} was not completed"))?,
         );
+        if let Some(error) = outcomes.last().and_then(|it| it.history.abort()) {
+            bail!("{name} was not completed: {error}");
+        }
         settings.own.gets_aimed_faults &= merged(outcomes)
             .workflows
             .iter()

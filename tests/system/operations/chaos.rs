@@ -84,6 +84,26 @@ fn interrupted_test_leaves_no_process() {
 }
 
 #[test]
+fn error_in_a_late_round_keeps_the_report() {
+    let site = installed("one-node.toml");
+    let options = "--config cluster.toml --scenario kill-all --rounds 100 --report report";
+    let mut chaos = site.laptop().spawn("chaos", &format!("{CHAOS} {options}"));
+    site.until("cat chaos.log", "round 2 of");
+    site.run("rm bin/mesond");
+    let status = meson_tests::wait_for("the test ends", meson_tests::DEADLINE, || chaos.status());
+    assert_eq!(status.code(), Some(2), "{}", chaos.log());
+    let report = site.read("report/chaos.txt");
+    for part in [
+        "An error has ended the test",
+        "not tested: after ",
+        "interruption",
+    ] {
+        assert!(report.contains(part), "{report}");
+    }
+    assert!(!report.contains("\nkept "), "{report}");
+}
+
+#[test]
 fn staging_cluster_gets_the_faults_of_its_operator() {
     let site = Site::start("three-nodes.toml");
     // The operator can send signals to the processes of all machines.

@@ -177,7 +177,7 @@ impl Promise {
             What::FatalRegion { text } if self == Self::Elsewhere => Some(text.as_str()),
             _ => None,
         });
-        reasons.collect()
+        reasons.chain(history.abort()).collect()
     }
 
     /// Returns the result over several histories, each with its violations.

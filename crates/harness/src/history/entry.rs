@@ -177,6 +177,8 @@ pub enum What {
     },
     /// The layout does not survive the loss of this region, so other regions cannot continue.
     FatalRegion { text: String },
+    /// An error of the test has ended the scenario. Its last fault may last, so no promise was checked.
+    Aborted { text: String },
     /// The scenario lacks one of its faults, for this reason.
     LeftOut { text: String },
     /// A measured value.

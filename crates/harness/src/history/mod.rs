@@ -85,6 +85,16 @@ impl History {
         self.entries.iter().filter_map(move |it| pick(&it.what))
     }
 
+    /// Returns the error that has ended the scenario early.
+    #[must_use]
+    pub fn abort(&self) -> Option<&str> {
+        let mut texts = self.pick(|what| match what {
+            What::Aborted { text } => Some(text.as_str()),
+            _ => None,
+        });
+        texts.next()
+    }
+
     /// Returns the faults with their times and nodes.
     pub fn faults(&self) -> impl Iterator<Item = (Millis, FaultKind, &[u64])> {
         self.entries.iter().filter_map(|entry| match &entry.what {

@@ -16,6 +16,7 @@ const WIDTH: u16 = 120;
 /// Returns one sentence about the whole test.
 pub(crate) fn headline(outcomes: &[Outcome]) -> String {
     let broken: usize = outcomes.iter().map(|it| it.broken().count()).sum();
+    let is_aborted = outcomes.iter().any(|it| it.history.abort().is_some());
     let is_late = outcomes.iter().any(|it| it.late().next().is_some());
     let mistakes = merged(outcomes).mistakes();
     let has_verdicts = outcomes
@@ -34,6 +35,7 @@ pub(crate) fn headline(outcomes: &[Outcome]) -> String {
         _ => format!("The test found {mistakes} mistakes of yours. "),
     };
     match broken {
+        0 if is_aborted => format!("{of_user}An error has ended the test early."),
         0 if is_late => format!("{of_user}Meson missed deadlines, but this machine was too slow."),
         0 => format!("{of_user}Meson broke no promise."),
         1 => format!("{of_user}Meson broke a promise."),

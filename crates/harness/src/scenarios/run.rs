@@ -111,14 +111,16 @@ impl Outcome {
 
     pub(crate) fn is_unclear(&self) -> bool {
         let mut workflows = self.verdicts.workflows.iter();
-        self.late().next().is_some() || workflows.any(|it| !it.doubts.0.is_empty())
+        self.history.abort().is_some()
+            || self.late().next().is_some()
+            || workflows.any(|it| !it.doubts.0.is_empty())
     }
 }
 
 /// Runs a scenario.
 ///
 /// # Errors
-/// The cluster does not start, or does not answer at the end. The promises are then neither kept nor broken.
+/// The cluster does not start. After a later error, the outcome has what was found until then, and no promise is kept or broken.
 pub async fn run(plan: &Plan) -> Result<Outcome> {
     let mut settings = plan.scenario.settings(plan.settings.clone());
     if !plan.scenario.needs_previous() {
@@ -220,6 +222,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         recorder.progress("trying each operation without a fault");
         prober.learn().await?;
     }
+    let aimed = Vec::from_iter(examined.iter().map(|it| it.verdict.clone()));
     let own = OwnRuns::start(session, examined);
     schedule::begin(&http, &directory).await?;
     let mut automated = None;
@@ -256,43 +259,50 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         _ => None,
     };
     let mut rounds = 0;
-    for round in 1..=plan.rounds {
-        (stage.round, stage.turn) = (round, round);
-        recorder.progress(&format!("round {round} of {}", plan.rounds));
-        stage.last = round == plan.rounds;
-        let steady = stage.settings.steady_ms;
-        stage.pass(Duration::from_millis(steady / 2)).await?;
-        stage.a_while(steady).await?;
-        stage.load_is_on().await?;
-        one_round(plan.scenario, &mut stage).await?;
-        rounds = round;
-        if !stage.recovers().await? {
-            break;
+    let played = Box::pin(async {
+        for round in 1..=plan.rounds {
+            (stage.round, stage.turn) = (round, round);
+            recorder.progress(&format!("round {round} of {}", plan.rounds));
+            stage.last = round == plan.rounds;
+            let steady = stage.settings.steady_ms;
+            stage.pass(Duration::from_millis(steady / 2)).await?;
+            stage.a_while(steady).await?;
+            stage.load_is_on().await?;
+            one_round(plan.scenario, &mut stage).await?;
+            rounds = round;
+            if !stage.recovers().await? {
+                break;
+            }
+            find_artifacts(&mut stage).await;
         }
-        find_artifacts(&mut stage).await;
-    }
-    if let Some(freeing) = freeing {
-        freeing.finish(&stage);
-    }
-    if plan.scenario == Scenario::Training {
-        training::count_kills(&stage);
-    }
-    if matches!(plan.scenario, Scenario::Training | Scenario::Growth) {
-        training::finish(&stage)?;
-    }
-    if let Err(error) = schedule::end(&http, &directory).await {
-        let text = format!("cannot pause the schedule: {error:#}");
-        recorder.note(What::NotRecovered { text });
-    }
-    if let Some(prober) = &stage.prober
-        && let Err(error) = prober.finish(Instant::now() + limit).await
-    {
-        recorder.note(What::NotRecovered {
-            text: format!("{error:#}"),
-        });
-    }
-    recorder.progress("waiting for the last runs, and reading their histories");
-    let (end, workflows) = end(&mut stage, (load, own), automated).await?;
+        if let Some(freeing) = freeing {
+            freeing.finish(&stage);
+        }
+        if plan.scenario == Scenario::Training {
+            training::count_kills(&stage);
+        }
+        if matches!(plan.scenario, Scenario::Training | Scenario::Growth) {
+            training::finish(&stage)?;
+        }
+        if let Err(error) = schedule::end(&http, &directory).await {
+            let text = format!("cannot pause the schedule: {error:#}");
+            recorder.note(What::NotRecovered { text });
+        }
+        if let Some(prober) = &stage.prober
+            && let Err(error) = prober.finish(Instant::now() + limit).await
+        {
+            recorder.note(What::NotRecovered {
+                text: format!("{error:#}"),
+            });
+        }
+        recorder.progress("waiting for the last runs, and reading their histories");
+        end(&mut stage, (load, own), automated).await
+    });
+    let (end, workflows) = played.await.unwrap_or_else(|error| {
+        let text = format!("after {rounds} rounds: {error:#}");
+        recorder.note(What::Aborted { text });
+        (End::default(), aimed)
+    });
     drop(watching);
     let history = History {
         scenario: plan.scenario.name(),
@@ -326,7 +336,10 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     save(&plan.folder, &history)?;
     Ok(Outcome {
         rounds,
-        violations: check(&history),
+        violations: match history.abort() {
+            Some(_) => Vec::new(),
+            None => check(&history),
+        },
         history,
         verdicts: Verdicts { layout, workflows },
     })
