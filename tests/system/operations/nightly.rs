@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use meson_tests::{root, wait_for};
+use meson_tests::{needs, root, wait_for};
 use nix::sys::signal::Signal;
 
 use super::site::Site;
@@ -19,6 +19,10 @@ while test -e "$SHARED/victim"; do sleep 0.1; done
 "#;
 
 fn play(nights: u32, seed: u32) {
+    // The machines cannot see a Python in the home folder of the host.
+    if !needs::python_packages() {
+        return;
+    }
     let mut site = Site::start("three-nodes.toml");
     for name in ["referee.py", "model.py", "flows.py"] {
         let source = fs::read_to_string(root().join("tests/nightly").join(name));
