@@ -97,3 +97,34 @@ fn missing_copies_are_reported_and_made_up() {
     site.run("mesonctl artifacts delete model listed");
     site.until(HEALTHY, "");
 }
+
+#[test]
+fn global_runs_go_on_after_the_removal_of_a_lost_region() {
+    let mut site = Site::prepare("three-regions.toml");
+    // Only two stores are left, and one group, which has a majority without `eu`.
+    let is_left_out = |it: &&str| {
+        let parts = ["\nhome = ", "[store.asia]\n"];
+        parts.iter().any(|part| it.contains(part))
+    };
+    let kept = site.config.split("\n\n").filter(|it| !is_left_out(it));
+    site.config = Vec::from_iter(kept).join("\n\n");
+    site.replace("/store\"", "/store-us\"");
+    site.start_all();
+    let save = "date +%N > $MESON_CHECKPOINT/state; touch $MESON_SAVE; while test -e $MESON_SAVE; do sleep 0.1; done";
+    let workflow = "workflow(name = 'training', flow = fit, replication = 'global')";
+    site.write(
+        "fit.star",
+        &format!("fit = command(run = '{save}', region = 'us')\n{workflow}"),
+    );
+    site.succeeds("fit.star");
+
+    site.kill_nodes([1, 2]);
+    site.stores().run("mv store-eu away; touch store-eu");
+    for node in [1, 2] {
+        site.until(
+            &format!("mesonctl cluster remove {node} && echo gone"),
+            "gone",
+        );
+    }
+    site.succeeds("fit.star");
+}

@@ -173,7 +173,7 @@ impl Engine {
         }
         self.check_removal(node).await?;
         let members = self.node.consensus().members().borrow().clone();
-        let left = members
+        let left: std::collections::BTreeSet<_> = members
             .iter()
             .filter(|(id, _)| **id != node)
             .map(|(_, it)| it.region.as_str())
@@ -198,7 +198,10 @@ impl Engine {
                 .await;
         }
         // After a change, other nodes may have removed replicas that still name this node.
-        if removed.is_ok() && topology.has_changed() {
+        // And a region stays lost without its last member, so that global runs do not wait for its store.
+        let region = members.get(&node).map(|it| it.region.as_str());
+        let ends_region = state == "down" && region.is_some_and(|it| !left.contains(it));
+        if removed.is_ok() && (topology.has_changed() || ends_region) {
             return self.node.call(&ShardKey::cluster(), Forget { node }).await;
         }
         // The node stays a member, so it must be able to lead shards again. If an operator had drained it before,
