@@ -10,7 +10,7 @@ use meson_engine::error::listed;
 use meson_protocol::backup::{Part, file};
 use meson_protocol::secret;
 
-use crate::restore;
+use crate::stored_backups;
 
 /// The number of runs that the line of a secret names.
 const SHOWN: usize = 3;
@@ -26,7 +26,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let manifest = restore::read(&options.backup)?;
+    let manifest = stored_backups::read(&options.backup)?;
     let mut search = LeakSearch::new(secret::read(&options.secret)?);
     for pass in [LeakSearch::add_secret, LeakSearch::search] {
         for shard in (0..manifest.shards).filter(|it| !manifest.missing.contains(it)) {

@@ -7,11 +7,10 @@ use std::sync::Arc;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use meson_consensus::{ConsensusNode, OfflineReplicas, Options as Raft, ShardId};
-use meson_core::version::ClusterVersion;
 use meson_engine::bootstrap::{new_incarnation, write_filled_record};
 use meson_engine::error::listed;
 use meson_engine::{ShardMachine, StoredState, Topology};
-use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, Part, digests, file, file_name};
+use meson_protocol::backup::{MANIFEST, Manifest, Part, digests, file, file_name};
 
 use crate::config::{Config, ConfigError};
 use crate::notes::Notes;
@@ -62,7 +61,10 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
                 stored_backups::download(&config, name, needs, to).await?,
             )
         }
-        None => (&*options.backup, (read(&options.backup)?, Vec::new())),
+        None => (
+            &*options.backup,
+            (stored_backups::read(&options.backup)?, Vec::new()),
+        ),
     };
     let has_files = |shard: &u16| !manifest.missing.contains(shard) && !skipped.contains(shard);
     for (shard, part) in skipped
@@ -221,27 +223,4 @@ fn remove(folder: &Path) -> anyhow::Result<()> {
         return Ok(());
     }
     std::fs::remove_dir_all(folder).with_context(|| format!("cannot remove {}", folder.display()))
-}
-
-pub(crate) fn read(folder: &Path) -> anyhow::Result<Manifest> {
-    let path = folder.join(MANIFEST);
-    let text = std::fs::read(&path).with_context(|| {
-        format!(
-            "cannot read {}; use a folder that `mesonctl backup` has finished",
-            path.display()
-        )
-    })?;
-    let manifest: Manifest =
-        serde_json::from_slice(&text).with_context(|| format!("{} is damaged", path.display()))?;
-    ensure!(
-        manifest.format <= FORMAT,
-        "the backup has format {}, but this release reads only {FORMAT}; use the release that wrote the backup",
-        manifest.format
-    );
-    let (version, newest) = (manifest.version.unwrap_or_default(), ClusterVersion::NEWEST);
-    ensure!(
-        version <= newest.0,
-        "the backup has cluster version {version}, but this release supports versions up to {newest}; use the release that wrote the backup"
-    );
-    Ok(manifest)
 }

@@ -1,11 +1,13 @@
-//! Finds a backup that the cluster has written into its stores, and downloads it for a restore.
+//! Reads the manifest of a backup, and downloads a backup from the stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use anyhow::{Context, ensure};
 use meson_artifacts::{Store, Stores};
+use meson_core::version::ClusterVersion;
 use meson_engine::error::listed;
-use meson_protocol::backup::{MANIFEST, Manifest, NEWEST, Part, file_name, stored_name};
+use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, NEWEST, Part, file_name, stored_name};
 
 use crate::config::{Config, ConfigError};
 
@@ -95,7 +97,7 @@ pub(crate) async fn download(
         result
     };
     fetch(MANIFEST).await?;
-    let manifest = crate::restore::read(to)?;
+    let manifest = read(to)?;
     let skipped = Vec::from_iter(manifest.confined.iter().copied().filter(|it| !needs(*it)));
     let is_wanted = |it: &u16| !skipped.contains(it) && !manifest.missing.contains(it);
     for shard in (0..manifest.shards).filter(is_wanted) {
@@ -104,4 +106,27 @@ pub(crate) async fn download(
         }
     }
     Ok((manifest, skipped))
+}
+
+pub(crate) fn read(folder: &Path) -> anyhow::Result<Manifest> {
+    let path = folder.join(MANIFEST);
+    let text = std::fs::read(&path).with_context(|| {
+        format!(
+            "cannot read {}; use a folder that `mesonctl backup` has finished",
+            path.display()
+        )
+    })?;
+    let manifest: Manifest =
+        serde_json::from_slice(&text).with_context(|| format!("{} is damaged", path.display()))?;
+    ensure!(
+        manifest.format <= FORMAT,
+        "the backup has format {}, but this release reads only {FORMAT}; use the release that wrote the backup",
+        manifest.format
+    );
+    let (version, newest) = (manifest.version.unwrap_or_default(), ClusterVersion::NEWEST);
+    ensure!(
+        version <= newest.0,
+        "the backup has cluster version {version}, but this release supports versions up to {newest}; use the release that wrote the backup"
+    );
+    Ok(manifest)
 }
