@@ -80,7 +80,17 @@ pub(super) async fn take(
     Ok(())
 }
 
-/// Deletes all backups but the newest complete ones, and that from which the cluster was restored. Releases their checkpoints.
+/// The files of each backup.
+type Files<'a> = BTreeMap<&'a String, BTreeSet<&'a String>>;
+
+/// Returns the newest finished backups. If they lack shards, also returns the newest of those with the most shards.
+fn best(mut all: Files<'_>, keep: usize) -> impl Iterator<Item = &String> {
+    all.retain(|_, files| files.iter().any(|it| *it == MANIFEST));
+    let fullest = all.iter().max_by_key(|it| it.1.len()).map(|it| *it.0);
+    all.into_keys().rev().take(keep).chain(fullest)
+}
+
+/// Deletes all backups but the [`best`] ones, and that from which the cluster was restored. Releases their checkpoints.
 pub(super) async fn delete_old(node: &Node, keep: usize) -> Result<(), EngineError> {
     let (mut found, mut kept) = (Vec::new(), BTreeSet::new());
     let restorable = node.now().before(node.retention().idle_blobs);
@@ -92,13 +102,15 @@ pub(super) async fn delete_old(node: &Node, keep: usize) -> Result<(), EngineErr
         let backups = store.blobs.backups().await.map_err(failed)?;
         found.extend(backups.into_iter().map(|it| (store.clone(), it.0, it.1)));
     }
-    let complete = found.iter().filter(|it| it.2.contains(MANIFEST));
-    let complete = BTreeSet::from_iter(complete.map(|it| it.1.clone()));
     // Without a store, it is unknown which backups exist.
     if found.is_empty() {
         return Ok(());
     }
-    kept.extend(complete.into_iter().rev().take(keep));
+    let mut all = Files::new();
+    for (_, backup, files) in &found {
+        all.entry(backup).or_default().extend(files);
+    }
+    kept.extend(best(all, keep).cloned());
     for (store, backup, files) in found.iter().filter(|it| !kept.contains(&it.1)) {
         // The manifest goes first, so that the backup never looks complete without a file.
         for file in [MANIFEST]
@@ -112,4 +124,17 @@ pub(super) async fn delete_old(node: &Node, keep: usize) -> Result<(), EngineErr
     let (call, limit) = (ReleaseBackups { kept }, node.timing().call);
     node.call_reachable(node.shards(), &call, limit).await?;
     Ok(())
+}
+
+#[test]
+fn backups_without_a_shard_do_not_displace_the_last_whole_one() {
+    let names = ["1", "2", "3", "4", "5"].map(str::to_owned);
+    let files = [MANIFEST, "shard-0", "shard-1"].map(str::to_owned);
+    let kept = |ranges: [std::ops::Range<usize>; 5]| {
+        let all = ranges.map(|it| BTreeSet::from_iter(&files[it]));
+        let kept = BTreeSet::from_iter(best(names.iter().zip(all).collect(), 2));
+        String::from_iter(kept.into_iter().cloned())
+    };
+    assert_eq!(kept([0..3, 0..3, 0..3, 0..3, 1..3]), "34");
+    assert_eq!(kept([0..3, 0..3, 0..2, 0..2, 0..2]), "245");
 }
