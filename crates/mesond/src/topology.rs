@@ -72,20 +72,23 @@ fn pools(config: &Config) -> Vec<ShapePool> {
     pools.collect()
 }
 
+pub(crate) fn places(config: &Config) -> ShapePlaces {
+    ShapePlaces {
+        pools: pools(config),
+        stores: config.store.regions(),
+    }
+}
+
 /// Returns what stops without each part of a new cluster with this configuration. Empty: it lists no other node.
 pub(crate) fn losses(config: &Config) -> Vec<Loss> {
     match configured(config) {
         Ok((topology, options)) if options.members.len() > 1 => {
-            let places = ShapePlaces {
-                pools: pools(config),
-                stores: config.store.regions(),
-            };
             let (members, voters) = (&options.members, options.voters.values());
             meson_engine::losses(
                 topology.layout(),
                 members,
                 voters,
-                places,
+                places(config),
                 config.pool_addresses(),
                 Missing::default(),
             )

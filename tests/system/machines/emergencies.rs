@@ -9,7 +9,7 @@ fn rebuilt_machines_join_a_recovered_node_with_their_old_names() {
     let Some(mut fleet) = Fleet::installed(name) else {
         return;
     };
-    let [_, recover, _, add] = blocks("runbooks/majority-lost.md", "Recover");
+    let [_, recover, add] = blocks("runbooks/majority-lost.md", "Recover");
     fleet.refuses(recover.trim(), "is running; take it out of --lost");
     fleet.wait_until_well(3);
     for lost in &NODES[1..] {
@@ -18,7 +18,7 @@ fn rebuilt_machines_join_a_recovered_node_with_their_old_names() {
     let dry_run = recover.replace("install", "install --dry-run");
     assert!(fleet.types(&dry_run).contains("would stop the node"));
     fleet.types(&recover);
-    assert!(fleet.types(&recover).contains("done already"));
+    assert!(!fleet.types(&recover).contains("stop the node"));
 
     fleet.rebuild(&NODES[1..]);
     let printed = fleet.types(&add);

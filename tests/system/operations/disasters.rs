@@ -36,7 +36,7 @@ fn replicated(site: &Site, workflow: &str, node: u64) -> String {
 
 #[test]
 fn one_survivor_continues_without_its_majority() {
-    let [backup, _, status, _, recover] = commands("runbooks/majority-lost.md");
+    let [backup, _, _, recover] = commands("runbooks/majority-lost.md");
     let mut site = Site::start("three-nodes.toml");
     let run = replicated(&site, HELLO, 1);
     site.node(1).refuses(&recover, "node 1 is running");
@@ -57,7 +57,7 @@ fn one_survivor_continues_without_its_majority() {
     site.node(1).prints(&recover, "steps may run again");
     site.start_node(1);
     site.wait_ready(1);
-    site.run(&status);
+    site.run("mesonctl cluster status");
     site.prints(&format!("mesonctl logs {run}"), "hello");
     site.succeeds(HELLO);
     is_kept_out(&site, 2);
@@ -88,9 +88,16 @@ fn recovery_uses_the_most_complete_survivor() {
     site.until(&format!("{}; {}; cmp 1 2", digests(1), digests(2)), "");
 }
 
+/// Edits the configuration as step 2 of the runbook says.
+const WITHOUT_EU: &str = r#"python3 -c '
+import re
+tables = re.split(r"(?m)^(?=\[)", open("cluster.toml").read())
+kept = [it for it in tables if not re.search(r"region = \"eu\"|^\[store.eu\]", it)]
+open("cluster.toml", "w").write("".join(kept).replace("home = \"eu\"", "home = \"us\""))'"#;
+
 #[test]
 fn region_is_given_up_for_good() {
-    let [backup, recover, remove] = commands("runbooks/region-lost.md");
+    let [backup, _, recover, apply] = commands("runbooks/region-lost.md");
     let mut site = Site::start("three-regions.toml");
     let run = replicated(&site, HELLO, 7);
     site.kill_nodes([1, 2]);
@@ -118,7 +125,9 @@ fn region_is_given_up_for_good() {
         .prints(&recover, "shards 6, 7, 8, 9: continue on nodes 7");
     site.start_node(7);
     (3..=7).for_each(|node| site.wait_ready(node));
-    site.run(&remove);
+    site.run(WITHOUT_EU);
+    site.run(&apply);
+    assert_eq!(site.json("cluster status")["nodes"][0]["id"], 3);
     assert_eq!(site.json(&format!("status {run}"))["state"], "succeeded");
     site.succeeds(HELLO);
     is_kept_out(&site, 1);

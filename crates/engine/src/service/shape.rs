@@ -83,6 +83,7 @@ impl Engine {
             dry_run,
             unconfine,
             close_pools,
+            give_up,
         } = options;
         let (key, regions) = (
             ShardKey::cluster(),
@@ -93,13 +94,14 @@ impl Engine {
             dry_run,
             unconfine,
             keeps_places,
+            give_up,
             may_close: (!close_pools).then(|| may_close.to_vec()),
         };
         // The planner is quick, and the comparison of stores is not.
         let mut plan = self.node.call(&key, call(true, &[])).await?;
         let is_changing = self.is_changing_shape();
         let mut warnings = match &plan.places {
-            _ if is_changing => Vec::new(),
+            _ if is_changing || give_up => Vec::new(),
             Some(open) => self.check_closing(open, &regions, unconfine).await?,
             None if regions.is_empty() => Vec::new(),
             None => self.check_retirement(&regions, unconfine).await?,

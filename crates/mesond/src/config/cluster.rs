@@ -31,6 +31,9 @@ pub(crate) struct Cluster {
     /// `false`: a node whose data is lost, damaged or old stays out of service, instead of copying the data of the others.
     #[serde(default = "super::pool_keys::yes")]
     pub(crate) repair: bool,
+    /// Regions without a member and a pool, whose `[store.REGION]` stays in use.
+    #[serde(default)]
+    pub(crate) former_regions: Vec<String>,
     #[serde(default)]
     pub(crate) timing: RaftTiming,
     /// Addresses at which this node reaches others, if they differ from `addr`, for example behind a NAT. The

@@ -336,7 +336,9 @@ impl Config {
             .iter()
             .flat_map(|it| &it.members)
             .map(|it| it.region.as_str());
+        let former = self.cluster.iter().flat_map(|it| &it.former_regions);
         let regions = members
+            .chain(former.map(String::as_str))
             .chain(self.pools.iter().map(AnyPool::region))
             .chain([self.node.region.as_str()]);
         self.store

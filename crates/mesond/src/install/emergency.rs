@@ -1,10 +1,9 @@
-//! What `--restore` and `--lost` add to an installation. Both run their command as the user of the coordinator.
+//! Runs `mesond restore` and `mesond recover` for an installation, as the user of the coordinator.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use meson_engine::error::listed;
 use meson_protocol::machine_file::CONFIGURATION;
 
 use super::host::Host;
@@ -74,19 +73,16 @@ impl Node<'_> {
         }
     }
 
-    /// Lets the shards continue without the `lost` nodes.
+    /// Lets the shards continue without the `lost` nodes. The node starts again with its present configuration.
     pub(super) fn recover(&self, lost: &[u64]) -> anyhow::Result<()> {
-        let step = format!("stop the node, and give up nodes {}", listed(lost));
-        if !self.host.begins(&step) {
-            return Ok(());
-        }
         service::stop()?;
         let lost = Vec::from_iter(lost.iter().map(u64::to_string)).join(",");
-        if self.runs("recover", &installed(CONFIGURATION), &["--lost", &lost])? {
-            return Ok(());
-        }
+        let recovered = self.runs("recover", &installed(CONFIGURATION), &["--lost", &lost]);
         service::start_again()?;
-        Err(refusal("the recovery has failed; the node runs again"))
+        match recovered? {
+            true => Ok(()),
+            false => Err(refusal("the recovery has failed; the node runs again")),
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! * [`guards`]: refuse the file of another machine or cluster. [`layout`]: the paths in a configuration.
 //! * [`host`]: changes this machine, or prints what it would change. [`folders`]: the data folder and the shared ones.
-//! * [`emergency`]: restores a backup, or gives up lost nodes.
+//! * [`emergency`]: restores a backup, or recovers shards. [`lost`]: takes lost nodes out of the cluster.
 //! * [`service`]: the systemd unit, and the running node. [`submitters`]: those of the users of Slurm pools.
 
 mod emergency;
@@ -14,6 +14,7 @@ mod folders;
 mod guards;
 mod host;
 mod layout;
+mod lost;
 mod service;
 mod submitters;
 
@@ -32,6 +33,8 @@ use crate::config::ConfigError;
 const FOLDER: &str = "/etc/meson";
 /// The file with the number of the node, for the unit.
 const NODE_FILE: &str = "node";
+/// The new configuration, while it is checked.
+const NEXT: &str = "cluster.next.toml";
 const MAX_BYTES: u64 = 8 << 20;
 
 #[derive(Debug, clap::Args)]
@@ -53,7 +56,7 @@ pub(crate) struct Options {
     /// Replace the data of this machine by a backup: `newest`, its name in the stores, or its folder.
     #[arg(long, value_name = "BACKUP")]
     restore: Option<String>,
-    /// Continue without these nodes, whose loss has cost a majority. They can never return.
+    /// Continue without these nodes, which are lost with a majority or a region. They can never return.
     #[arg(long, value_delimiter = ',', value_name = "NUMBER,NUMBER…", conflicts_with_all = ["restore", "no_start"])]
     lost: Vec<u64>,
 }
@@ -133,6 +136,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let running = submitters.start_for_check(&program, options.dry_run)?;
     let tried = try_files(&mut host, &file, (&program, &layout.data), &options).await;
     drop(running);
+    if !options.dry_run {
+        let _ = std::fs::remove_file(installed(NEXT));
+    }
     if tried.is_err() {
         host.undo_files();
         return tried;
@@ -179,7 +185,7 @@ async fn try_files(
             _ => host.write(&path, text, true)?,
         }
     }
-    let (next, text) = (installed("cluster.next.toml"), &file.files[CONFIGURATION]);
+    let (next, text) = (installed(NEXT), &file.files[CONFIGURATION]);
     if !options.dry_run {
         host.put(&next, text, true)?;
     }
@@ -193,7 +199,7 @@ async fn try_files(
     if let Some(backup) = &options.restore {
         node.restore(&next, backup)?;
     } else if !options.lost.is_empty() {
-        node.recover(&options.lost)?;
+        Box::pin(lost::give_up(&node, &options.lost, &next)).await?;
     }
     if options.dry_run {
         return Ok(());
@@ -208,7 +214,6 @@ async fn try_files(
         .args((!options.new_store).then_some("--same-stores"))
         .args(keeps_places.then_some("--same-places"))
         .status();
-    std::fs::remove_file(&next)?;
     if !checked.context("cannot run `mesond check`")?.success() {
         return Err(refusal(
             "its check has failed, so no setting was changed; mend the problems above, and repeat this command",
@@ -231,8 +236,11 @@ fn has_no_new_place(present: &str, next: &str) -> bool {
         let stores = all
             .remove("store")
             .and_then(|it| it.try_into::<toml::Table>().ok());
-        let pools = pools.into_iter().flatten().map(|it| (String::new(), it));
-        Vec::from_iter(pools.chain(stores.into_iter().flatten()))
+        let stores = stores.into_iter().flatten();
+        let (regional, default): (toml::Table, toml::Table) =
+            stores.partition(|(key, it)| key != "options" && it.is_table());
+        let stores = regional.into_iter().map(|it| it.1).chain([default.into()]);
+        Vec::from_iter(pools.into_iter().flatten().chain(stores))
     };
     let present = places(present);
     places(next).iter().all(|it| present.contains(it))
@@ -248,7 +256,11 @@ fn only_a_changed_pool_or_store_is_a_new_place() {
             true,
         ),
         ("[store]\nurl = 'a'\noptions = { endpoint = 'c' }", false),
-        ("[[pool]]\nname = 'y'\nmasters = 'z'", false),
+        ("[store]\nurl = 'b'\n[store.eu]\nurl = 'b'", true),
+        (
+            "[store]\nurl = 'a'\n[[pool]]\nname = 'y'\nmasters = 'z'",
+            false,
+        ),
     ] {
         assert_eq!(has_no_new_place(present, next), expected, "{next}");
     }

@@ -85,7 +85,7 @@ pub(super) fn runs_another_program(program: &Path) -> bool {
     running.is_some() && running != file(program)
 }
 
-fn nodes(node: u64) -> anyhow::Result<Nodes> {
+pub(super) fn nodes(node: u64) -> anyhow::Result<Nodes> {
     Nodes::new(&Config::read(&installed(CONFIGURATION), Some(node))?)
 }
 

@@ -89,6 +89,9 @@ pub struct ReshapeOptions {
     /// Close the pools that the shape leaves out, even if active runs or deployments need them.
     #[serde(default)]
     pub close_pools: bool,
+    /// The regions without a member are lost. Give up their pools and stores that the shape leaves out, and wait for no step and no copy.
+    #[serde(default)]
+    pub give_up: bool,
 }
 
 /// A node, with the keys of `[[cluster.member]]`.

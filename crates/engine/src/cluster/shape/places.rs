@@ -25,6 +25,8 @@ pub(crate) struct PlacePlanner {
     pub(crate) leaving: BTreeSet<String>,
     /// The pools that close if the shape leaves them out. `None`: all.
     pub(crate) may_close: Option<Vec<ShapePool>>,
+    /// The regions without a wanted member are lost. What the shape leaves out there is given up, and the rest stays open.
+    pub(crate) give_up: bool,
 }
 
 impl fmt::Display for PlaceMove {
@@ -69,8 +71,10 @@ impl PlacePlanner {
         let leaving = without(&before.open, &wanted.open);
         // No node could wait for these, or copy them.
         let lost = without(&leaving, &configured);
-        let closing = without(&leaving, &lost);
+        let mut closing = without(&leaving, &lost);
         check_rest(&closing, &wanted.open)?;
+        closing.pools.retain(|it| !self.is_lost(&it.region));
+        closing.stores.retain(|it| !self.is_lost(it));
         let unstated = without(&closing, &within(&closing, &wanted.retired));
         if let Err(error) = self.check_nodes(&without(stated, &within(stated, &wanted.retired))) {
             if unstated != closing || !may_get_regions(&closing, stated) {
@@ -109,7 +113,8 @@ impl PlacePlanner {
     }
 
     fn wanted(&self, before: &Places, stated: &ShapePlaces, configured: &ShapePlaces) -> Places {
-        let mut retired = &(&before.retired | &self.leaving) - &self.staying;
+        let leaving = self.leaving.iter().filter(|it| !self.is_lost(it));
+        let mut retired = &(&before.retired | &leaving.cloned().collect()) - &self.staying;
         let named = joined(&joined(stated, configured), &before.open);
         retired.retain(|region| {
             let has_pool = named.pools.iter().any(|it| it.region == *region);
@@ -139,7 +144,11 @@ impl PlacePlanner {
     }
 
     fn may_close(&self, pool: &ShapePool) -> bool {
-        self.may_close.as_ref().is_none_or(|it| it.contains(pool))
+        self.is_lost(&pool.region) || self.may_close.as_ref().is_none_or(|it| it.contains(pool))
+    }
+
+    fn is_lost(&self, region: &str) -> bool {
+        self.give_up && !region.is_empty() && !self.staying.contains(region)
     }
 
     fn check_nodes(&self, needed: &ShapePlaces) -> Result<(), ShapeError> {
@@ -304,6 +313,7 @@ mod tests {
             staying: regions(staying),
             leaving: regions(leaving),
             may_close: None,
+            give_up: false,
         }
     }
 
@@ -399,6 +409,19 @@ mod tests {
         assert!(matches!(change.left[..], [PlaceMove::Announce(_)]));
         assert!(warnings[1].contains("[store.eu]"), "{warnings:?}");
         assert!(change.wanted.missing_in(&planner.file).is_empty());
+    }
+
+    #[test]
+    fn lost_region_is_given_up_at_once_but_for_a_stated_store() {
+        let mut planner = planner(both(), &["us"], &["eu"]);
+        (planner.give_up, planner.may_close) = (true, Some(Vec::new()));
+        for stated in [places(&["us"], &["us"]), places(&["us"], &["eu", "us"])] {
+            let (change, _) = planner.plan(&Places::default(), &stated).unwrap();
+            assert!(matches!(change.left[..], [PlaceMove::Announce(_)]));
+            assert_eq!(change.wanted.open, stated);
+            let (again, _) = planner.plan(&change.wanted, &stated).unwrap();
+            assert!(again.left.is_empty());
+        }
     }
 
     #[test]

@@ -60,6 +60,7 @@ fn place_planner(
     present: &Members,
     change: &Change,
     may_close: Option<Vec<ShapePool>>,
+    give_up: bool,
 ) -> PlacePlanner {
     let configured = |id: &NodeId| Some((*id, *node.reported_state(*id)?.places?));
     // A coordinator that was founded alone has its region only in its configuration.
@@ -77,6 +78,7 @@ fn place_planner(
             .collect(),
         leaving: change.leaving.iter().filter_map(region).collect(),
         may_close,
+        give_up,
     }
 }
 
@@ -90,6 +92,9 @@ shard_call! {
         pub(crate) keeps_places: bool,
         /// See [`PlacePlanner::may_close`].
         pub(crate) may_close: Option<Vec<ShapePool>>,
+        /// See [`PlacePlanner::give_up`].
+        #[serde(default)]
+        pub(crate) give_up: bool,
     } -> ShapePlan;
 }
 
@@ -155,7 +160,13 @@ impl ShardCall for Reshape {
         let (mut notes, mut recorded) = (Vec::new(), topology.places.clone());
         let has_places = !self.keeps_places && !node.options().is_drill;
         if has_places {
-            let planner = place_planner(node, &present.members(), &change, self.may_close);
+            let planner = place_planner(
+                node,
+                &present.members(),
+                &change,
+                self.may_close,
+                self.give_up,
+            );
             let (mut places, more) =
                 planner.plan(topology.present_places(), &stated.unwrap_or_default())?;
             notes.extend(more);

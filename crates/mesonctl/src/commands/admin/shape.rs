@@ -35,6 +35,9 @@ pub(crate) struct Apply {
     /// Close the pools that the file leaves out, even if active runs or deployments need them.
     #[arg(long)]
     close_pools: bool,
+    /// The regions without a member are lost. Give up their pools and stores that the file leaves out, and wait for no step and no copy.
+    #[arg(long)]
+    give_up: bool,
     /// Return when the change has begun.
     #[arg(long, conflicts_with = "dry_run")]
     no_wait: bool,
@@ -69,8 +72,9 @@ struct Cluster {
 }
 
 /// The other keys of `[cluster]`. Any further one may be a misspelled table of groups or members.
-const OTHER_KEYS: [&str; 6] = [
+const OTHER_KEYS: [&str; 7] = [
     "certificates",
+    "former_regions",
     "join",
     "listen",
     "repair",
@@ -214,8 +218,8 @@ pub(crate) async fn apply(client: &Client, options: &Apply, json: bool) -> Resul
     let shape = shape
         .map_err(|problem| Failure::input(format!("cannot use {}: {problem}", file.display())))?;
     let path = format!(
-        "{PATH}?dry_run={}&unconfine={}&close_pools={}",
-        options.dry_run, options.unconfine, options.close_pools
+        "{PATH}?dry_run={}&unconfine={}&close_pools={}&give_up={}",
+        options.dry_run, options.unconfine, options.close_pools, options.give_up
     );
     let plan: ShapePlan = client.put_json(&path, &shape).await?;
     let kept = (shape.places.as_ref().zip(plan.places.as_ref()))

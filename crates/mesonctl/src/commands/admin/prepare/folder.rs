@@ -111,6 +111,16 @@ impl Folder {
         self.machines.values().map(|it| it.node).max().unwrap_or(0)
     }
 
+    /// Returns the member of each machine, as its own file has it.
+    pub(super) fn known_members(&self) -> Vec<ShapeMember> {
+        let member = |file: &MachineFile| {
+            let settings = Settings::parse(file.files.get(CONFIGURATION)?).ok()?;
+            let mut members = settings.members().ok()?.into_iter();
+            members.find(|it| it.id == file.node)
+        };
+        self.machines.values().filter_map(member).collect()
+    }
+
     /// Creates the keys of a new cluster. Returns whether they exist now.
     pub(super) fn ensure_keys(
         &self,
@@ -196,7 +206,7 @@ impl Folder {
                 files: files.clone(),
             };
             let text = toml::to_string(&file).map_err(refusal)?;
-            if self.put(&path, &format!("# For `mesond install` on one machine. It has the cluster's secret, so keep it private.\n{text}"), outcome)? {
+            if self.put(&path, &format!("# For `mesond install` on one machine. It has the cluster's secret, so keep it private.\n{text}"), outcome)? || !outcome.lost.is_empty() {
                 outcome.install.push(Machine { node: member.id, host: host.to_owned(), file: path.clone() });
             }
             let is_replaced = |(other, it): &(&PathBuf, &MachineFile)| {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use meson_core::ids::is_name;
-use meson_protocol::api::ShapeMember;
+use meson_protocol::api::{Group, ShapeMember};
+use serde::de::DeserializeOwned;
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
 
 /// The port of the HTTP API. The coordinators use the next one.
@@ -92,7 +93,7 @@ fn set_host(member: &mut Table, host: &str, like: Option<&ShapeMember>) {
 }
 
 /// The file `cluster.toml`.
-pub(super) struct Settings(DocumentMut);
+pub(super) struct Settings(pub(super) DocumentMut);
 
 impl std::fmt::Display for Settings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -132,14 +133,18 @@ impl Settings {
     }
 
     pub(super) fn members(&self) -> Result<Vec<ShapeMember>, String> {
+        self.listed("member")
+    }
+
+    fn listed<T: DeserializeOwned>(&self, key: &str) -> Result<Vec<T>, String> {
         let listed = self
             .table()
             .get("cluster")
-            .and_then(|it| it.get("member").cloned());
-        let members = listed.map_or(Ok(Vec::new()), toml::Value::try_into);
-        members.map_err(|error| {
+            .and_then(|it| it.get(key).cloned());
+        let all = listed.map_or(Ok(Vec::new()), toml::Value::try_into);
+        all.map_err(|error| {
             format!(
-                "[[cluster.member]] in cluster.toml: {}; correct it",
+                "[[cluster.{key}]] in cluster.toml: {}; correct it",
                 error.message()
             )
         })
@@ -210,16 +215,43 @@ impl Settings {
             let id = member.get("id").and_then(Item::as_integer);
             member["id"] = value(new(id).ok_or("a member in cluster.toml has no valid `id`")?);
         }
-        let groups = self.0["cluster"].get_mut("group");
-        let groups = groups.and_then(Item::as_array_of_tables_mut);
-        let witnesses = groups.into_iter().flat_map(ArrayOfTables::iter_mut);
-        let witnesses = witnesses.filter_map(|it| it.get_mut("witnesses")?.as_array_mut());
-        for witness in witnesses.flat_map(toml_edit::Array::iter_mut) {
-            if let Some(number) = new(witness.as_integer()) {
-                *witness = number.into();
+        self.map_witnesses(|it| new(Some(it)));
+        Ok(())
+    }
+
+    pub(super) fn groups_mut(&mut self) -> impl Iterator<Item = &mut Table> {
+        let groups = self.0["cluster"].as_table_like_mut();
+        let groups = groups.and_then(|it| it.get_mut("group")?.as_array_of_tables_mut());
+        groups.into_iter().flat_map(ArrayOfTables::iter_mut)
+    }
+
+    /// Gives each witness a `new` number. `None`: it is deleted.
+    fn map_witnesses(&mut self, new: impl Fn(i64) -> Option<i64>) {
+        for witnesses in self.groups_mut().filter_map(|it| it.get_mut("witnesses")) {
+            let all = witnesses.as_array().into_iter().flatten();
+            let old = Vec::from_iter(all.filter_map(toml_edit::Value::as_integer));
+            let mapped = Vec::from_iter(old.iter().filter_map(|it| new(*it)));
+            if mapped != old {
+                *witnesses = value(toml_edit::Array::from_iter(mapped));
             }
         }
+    }
+
+    /// Lets a rebuilt machine be a witness where its `retired` member was one.
+    pub(super) fn pass_on_witnesses(&mut self, retired: &[ShapeMember]) -> Result<(), String> {
+        let members = self.members()?;
+        self.map_witnesses(|id| {
+            let Some(old) = retired.iter().find(|it| i64::try_from(it.id) == Ok(id)) else {
+                return Some(id);
+            };
+            let heir = members.iter().find(|it| host_of(it) == host_of(old))?;
+            i64::try_from(heir.id).ok()
+        });
         Ok(())
+    }
+
+    pub(super) fn groups(&self) -> Result<Vec<Group>, String> {
+        self.listed("group")
     }
 
     /// Adds the machines that are no members yet. Their numbers are above `highest` too.

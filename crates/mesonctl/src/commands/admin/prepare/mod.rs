@@ -7,14 +7,16 @@
 //!   machines/HOST.toml  all of that for one machine, without the authority's key
 //! ```
 //!
-//! * [`first`]: writes the first settings. [`hosts`]: reads and changes their members.
+//! * [`first`]: writes the first settings. [`hosts`]: reads and changes their members. [`lost`]: deletes regions.
 //! * [`folder`]: the files. [`running`]: the user's context, and the members of the running cluster.
 
 mod first;
 mod folder;
 mod hosts;
+mod lost;
 mod running;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -41,6 +43,9 @@ pub(crate) struct Options {
     /// Give all nodes of a lost cluster new numbers, and print the commands that restore this backup.
     #[arg(long, value_name = "BACKUP")]
     restore: Option<String>,
+    /// Give up a lost region for good, and print the commands for the other machines. Can be repeated.
+    #[arg(long, value_name = "REGION", conflicts_with_all = ["hosts", "replace", "restore"])]
+    without: Vec<String>,
     /// Print what would change, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -60,6 +65,9 @@ struct Outcome {
     /// The backup that they must restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     restore: Option<String>,
+    /// The nodes that they must give up.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    lost: BTreeSet<u64>,
 }
 
 #[derive(Serialize)]
@@ -110,14 +118,24 @@ pub(crate) async fn run(
         ..Outcome::default()
     };
     let (mut running, mut highest) = (None, folder.highest_node());
-    if !is_new && folder.secret_file().exists() {
+    let (mut lost, mut gone) = (lost::Lost::default(), Vec::new());
+    if !options.without.is_empty() {
+        let (regions, known) = (&options.without, folder.known_members());
+        let survivors = before.iter().filter(|it| !regions.contains(&it.region));
+        let view = running::view(&folder, survivors, timeout).await?;
+        let steps = &mut outcome.steps;
+        lost =
+            lost::delete(&mut settings, regions, &known, view.as_ref(), steps).map_err(refusal)?;
+        outcome.lost.clone_from(&lost.nodes);
+    } else if !is_new && folder.secret_file().exists() {
         let moved = settings.members().map_err(refusal)?;
         running = Running::find(&folder, (&before, &moved), timeout, &mut outcome).await?;
     }
     if let Some(retired) = running.as_ref().map(Running::retired) {
         highest = retired.iter().copied().fold(highest, u64::max);
-        for member in settings.retire(retired).map_err(refusal)? {
-            let (node, host) = (member.id, hosts::host_of(&member));
+        gone = settings.retire(retired).map_err(refusal)?;
+        for member in &gone {
+            let (node, host) = (member.id, hosts::host_of(member));
             let step = format!("delete the member {node} at {host}, which has left the cluster");
             outcome.steps.push(step);
         }
@@ -138,13 +156,17 @@ pub(crate) async fn run(
         settings.renumber(highest).map_err(refusal)?;
     }
     settings.add(&listed, highest).map_err(refusal)?;
+    settings.pass_on_witnesses(&gone).map_err(refusal)?;
     let members = settings.members().map_err(refusal)?;
     if folder.ensure_keys(&name, is_new, &mut outcome)? {
         context.update(&folder, &members)?;
     }
     if let Some(running) = running {
         // The cluster may refuse the members, so this comes before the files.
-        running.tell(&members, timeout, &mut outcome).await?;
+        let groups = settings.groups().map_err(refusal)?;
+        running
+            .tell((&members, &groups), timeout, &mut outcome)
+            .await?;
     }
     let user = options
         .first
@@ -154,6 +176,10 @@ pub(crate) async fn run(
         .unwrap_or(first::USER)
         .to_owned();
     folder.write(&settings, &members, &user, &mut outcome)?;
+    // No node can leave the cluster until the witnesses have recovered their shards.
+    outcome
+        .install
+        .sort_by_key(|it| !lost.witnesses.contains(&it.node));
     context.save(contexts, &mut outcome)?;
     show::print(json, &outcome, Outcome::text)
 }
@@ -170,12 +196,15 @@ impl Outcome {
         } else {
             lines.push("\nnext, in this order:".to_owned());
             let restore = self.restore.as_deref().map(readable_shell_word);
-            let restore = restore
-                .map(|it| format!("--restore {it} "))
-                .unwrap_or_default();
+            let lost = Vec::from_iter(self.lost.iter().map(u64::to_string)).join(",");
+            let option = match restore {
+                Some(backup) => format!("--restore {backup} "),
+                None if lost.is_empty() => String::new(),
+                None => format!("--lost {lost} "),
+            };
             let command = |it: &Machine| {
                 format!(
-                    "  ssh root@{} mesond install {restore}- < {}",
+                    "  ssh root@{} mesond install {option}- < {}",
                     it.host,
                     readable_shell_word(&it.file.to_string_lossy())
                 )

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapeView};
+use meson_protocol::api::{ClusterShape, ClusterView, Group, ShapeMember, ShapePlan, ShapeView};
 use meson_protocol::token::{NamedToken, offline_expiry};
 
 use super::folder::Folder;
@@ -107,6 +107,16 @@ fn admin<'a>(
     })
 }
 
+/// Asks these members for the state of the nodes and stores. That needs no majority.
+pub(super) async fn view<'a>(
+    folder: &Folder,
+    members: impl IntoIterator<Item = &'a ShapeMember>,
+    timeout: Duration,
+) -> Result<Option<ClusterView>, Failure> {
+    let client = Client::new(&admin(folder, members)?, timeout.min(ANSWER_WITHIN * 2))?;
+    Ok(client.get("/v1/cluster", &[]).await.ok())
+}
+
 /// A cluster that has answered.
 pub(super) struct Running {
     target: Target,
@@ -141,14 +151,14 @@ impl Running {
         &self.shape.retired
     }
 
-    /// Begins the change that gives the cluster the new and the moved members. It removes none.
+    /// Begins the change that gives the cluster the new and the moved members. It removes none. `stated` names the new witnesses.
     pub(super) async fn tell(
         self,
-        members: &[ShapeMember],
+        (members, stated): (&[ShapeMember], &[Group]),
         timeout: Duration,
         outcome: &mut Outcome,
     ) -> Result<(), Failure> {
-        let mut wanted = self.shape.members;
+        let (mut wanted, mut groups) = (self.shape.members, self.shape.groups);
         let mut steps = Vec::new();
         for member in members {
             match wanted.iter_mut().find(|it| it.id == member.id) {
@@ -166,13 +176,20 @@ impl Running {
                         member.id, member.addr
                     ));
                     wanted.push(member.clone());
+                    for (group, stated) in groups.iter_mut().zip(stated) {
+                        group.witnesses.extend(stated.witnesses.get(&member.id));
+                    }
                 }
             }
         }
         if !steps.is_empty() {
+            for group in &mut groups {
+                let witnesses = &mut group.witnesses;
+                witnesses.retain(|id| wanted.iter().any(|it| it.id == *id));
+            }
             let shape = ClusterShape {
                 members: wanted,
-                groups: Vec::new(),
+                groups,
                 places: None,
             };
             let path = format!("{SHAPE}?dry_run={}", outcome.dry_run);
