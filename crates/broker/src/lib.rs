@@ -21,7 +21,7 @@
 //! Imports go down this list: `mesos` and `slurm` → `start` → `actor` → `session` → `host` → `metrics`; `actor` →
 //! `state` → `manager`, `messages`, `settings`, `stats`. `state` imports no resource manager.
 //!
-//! The broker stores nothing but the id of its pool at the resource manager, which the engine replicates. After a
+//! The broker stores only the name of the resource manager and the id of its pool there, which the engine replicates. After a
 //! failure, the next broker continues the session with this id, and step actors send their requests again.
 //!
 //! `CHECKLIST.md` lists the rules for a good Mesos framework with the tests for each.

@@ -60,6 +60,13 @@ use meson_core::run::{Failure, FailureCause, FailureClass};
 use meson_protocol::task::TaskResult;
 use tokio::sync::mpsc;
 
+/// What a resource manager calls itself. A pool keeps the name of its first session.
+pub struct Identity {
+    pub name: String,
+    /// The setting that an operator changes to move the pool to another system, with its value.
+    pub setting: (&'static str, String),
+}
+
 /// A system that has agents and runs tasks on them.
 #[async_trait]
 pub trait ResourceManager: Send + Sync + 'static {
@@ -68,6 +75,14 @@ pub trait ResourceManager: Send + Sync + 'static {
     /// # Errors
     /// No session can be opened now. The kind of error shows whether another try can succeed.
     async fn open_session(&self, id: Option<String>) -> Result<Session, SessionError>;
+
+    /// Returns which system answers on this machine. `None`: the settings alone decide that.
+    ///
+    /// # Errors
+    /// It does not answer.
+    async fn identity(&self) -> Result<Option<Identity>, SessionError> {
+        Ok(None)
+    }
 
     /// Ends all tasks that were launched under `id`, also without a session. Afterwards `id` is invalid:
     /// [`open_session`](Self::open_session) fails with [`SessionError::Removed`].

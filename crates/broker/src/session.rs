@@ -9,7 +9,9 @@ use tokio::sync::mpsc;
 use tracing::Instrument;
 
 use crate::host::BrokerContext;
-use crate::manager::{Command, Event, ResourceManager, Session, SessionEnd, SessionError};
+use crate::manager::{
+    Command, Event, Identity, ResourceManager, Session, SessionEnd, SessionError,
+};
 
 /// Most events in one message to the broker.
 const EVENT_BURST: usize = 256;
@@ -86,6 +88,29 @@ pub(crate) async fn keep_session_open(
     }
 }
 
+/// Fails if this machine reaches another system than the earlier sessions did. It would not know their tasks, which would then run twice.
+async fn check_identity(
+    context: &BrokerContext,
+    manager: &dyn ResourceManager,
+) -> Result<(), String> {
+    let identity = manager.identity().await.map_err(|it| it.to_string())?;
+    let Some(Identity {
+        name,
+        setting: (key, value),
+    }) = identity
+    else {
+        return Ok(());
+    };
+    let kept = context.host.keep_identity(&value, &name).await;
+    match kept.map_err(|error| error.to_string())? {
+        kept if kept == name => Ok(()),
+        kept => Err(format!(
+            "the pool belongs to the cluster {kept:?}, but its coordinator reaches {name:?}; drain that coordinator, and correct its machine; \
+             to move the pool to {name:?}, give it another `{key}`"
+        )),
+    }
+}
+
 /// Opens one session and returns how it ended, or why it could not be opened.
 async fn run_session(
     context: &BrokerContext,
@@ -98,6 +123,7 @@ async fn run_session(
     let stored = context.host.framework_id().await;
     let stored = stored.map_err(|error| error.to_string())?;
     let id = stored.filter(|_| !*replace);
+    check_identity(context, manager).await?;
     // Names the pool in the log messages of the manager.
     let opening = tracing::info_span!("subscribing", pool = %context.pool);
     let Session {

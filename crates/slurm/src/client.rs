@@ -186,6 +186,17 @@ impl Slurm {
         })
     }
 
+    /// Returns the `ClusterName` of the controller that answers. `None`: it reports none.
+    ///
+    /// # Errors
+    /// The command has failed.
+    pub async fn cluster_name(&self) -> Result<Option<String>, SlurmError> {
+        let text = self.show(&["show", "config"]).await?;
+        let mut settings = text.lines().filter_map(|it| it.split_once('='));
+        let name = settings.find(|it| it.0.trim() == "ClusterName");
+        Ok(name.map(|it| it.1.trim().to_owned()))
+    }
+
     async fn show(&self, what: &[&str]) -> Result<String, SlurmError> {
         let mut arguments = vec!["--oneliner".to_owned(), "--all".to_owned()];
         arguments.extend(what.iter().map(|word| (*word).to_owned()));

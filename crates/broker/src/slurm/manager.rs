@@ -17,7 +17,7 @@ use super::queue::Queue;
 use super::session::{Driver, SessionContext};
 use super::spool::Spool;
 use super::users::commands_of;
-use crate::manager::{Remarks, ResourceManager, Session, SessionError, events};
+use crate::manager::{Identity, Remarks, ResourceManager, Session, SessionError, events};
 
 /// Most commands that wait. If there are more, the broker gives the session up.
 const BACKLOG: usize = 8192;
@@ -189,6 +189,19 @@ impl ResourceManager for SlurmManager {
             self.remarks.set(vec![format!("Slurm: {error}")]);
         }
         session
+    }
+
+    async fn identity(&self) -> Result<Option<Identity>, SessionError> {
+        let name = match self.slurm.cluster_name().await {
+            Err(error) if error.is_temporary() => {
+                self.remarks.set(vec![format!("Slurm: {error}")]);
+                return Err(refusal(error));
+            }
+            // The session names any other cause.
+            name => name.ok().flatten(),
+        };
+        let setting = ("spool", self.pool.spool.display().to_string());
+        Ok(name.map(|name| Identity { name, setting }))
     }
 
     fn remarks(&self) -> Vec<String> {

@@ -17,6 +17,7 @@
 //! | `bun/` digest `\0m` | [`BundleMeta`](super::BundleMeta) |
 //! | `bun/` digest `\0c` index | a piece of the bundle |
 //! | `pool/` name | the framework id of the pool |
+//! | `pool/` name ` ` setting | the name of its resource manager |
 //! | `node/` number | the id of the node's data directory |
 //! | `version` | the [cluster version](meson_core::version), 4 bytes |
 //! | `token/` name | [`TokenRecord`](super::TokenRecord) |

@@ -104,6 +104,17 @@ struct Host {
     shard: Shard,
 }
 
+impl Host {
+    async fn store(&self, pool: String, id: &str, replace: bool) -> Result<String, BoxError> {
+        let id = id.to_owned();
+        let command = Command::SetFrameworkId { pool, id, replace };
+        match machine::propose(&self.shard, self.term, &command).await? {
+            Response::FrameworkId(stored) => Ok(stored),
+            other => Err(other.unexpected("store the pool's framework id").into()),
+        }
+    }
+}
+
 #[async_trait::async_trait]
 impl BrokerHost for Host {
     async fn framework_id(&self) -> Result<Option<String>, BoxError> {
@@ -132,15 +143,13 @@ impl BrokerHost for Host {
     }
 
     async fn set_framework_id(&self, id: &str, replace: bool) -> Result<String, BoxError> {
-        let command = Command::SetFrameworkId {
-            pool: self.pool.clone(),
-            id: id.to_owned(),
-            replace,
-        };
-        match machine::propose(&self.shard, self.term, &command).await? {
-            Response::FrameworkId(stored) => Ok(stored),
-            other => Err(other.unexpected("store the pool's framework id").into()),
-        }
+        self.store(self.pool.clone(), id, replace).await
+    }
+
+    async fn keep_identity(&self, setting: &str, name: &str) -> Result<String, BoxError> {
+        // The name of a pool has no space.
+        let key = format!("{} {setting}", self.pool);
+        self.store(key, name, false).await
     }
 
     async fn is_wanted(&self, task: &TaskId) -> Result<bool, BoxError> {
