@@ -51,6 +51,14 @@ pub fn from_conda(variable: &str, program: &str) -> Option<PathBuf> {
     folder
 }
 
+/// Returns the folder with the programs of the previous release.
+pub fn released_programs() -> Option<PathBuf> {
+    let release = include_str!("../../chaos/previous-release").trim();
+    let folder = format!(".meson/releases/{}-debug", release.replace(' ', "-"));
+    let folder = crate::root().join(folder);
+    available("released programs", folder.join("meson-executor").is_file()).then_some(folder)
+}
+
 /// Prints the reason where the user sees it. Both runners count the test as passed, and hide what such a test prints.
 fn report(reason: &str) {
     let line = format!("SKIPPED {}: {reason}\n", test_name());

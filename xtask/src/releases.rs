@@ -49,9 +49,9 @@ pub(crate) fn previous(names: &[&str], profile: Profile) -> anyhow::Result<PathB
     provide(version, revision, names, profile)
 }
 
-/// Provides `mesonctl` of that release, for a long test in `tests/system/released`.
-pub(crate) fn client() -> anyhow::Result<()> {
-    previous(&["mesonctl"], Profile::Debug).map(drop)
+/// Provides the programs of that release, for long tests.
+pub(crate) fn for_tests() -> anyhow::Result<()> {
+    previous(&PROGRAMS, Profile::Debug).map(drop)
 }
 
 /// Fails if GitHub Actions builds a tag that does not name the version of this source.

@@ -27,7 +27,7 @@ impl Tool {
     }
 
     pub(crate) fn named(name: &str) -> Option<&'static Self> {
-        let mut all = FOR_DEMO.iter().chain(FOR_TESTS).chain([&CLIENTS]);
+        let mut all = FOR_DEMO.iter().chain(FOR_TESTS).chain([&RELEASED]);
         all.find(|tool| tool.names.contains(&name))
     }
 }
@@ -233,10 +233,10 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
 ];
 
 /// Not in [`FOR_TESTS`], because it compiles, and would wait for the main build.
-const CLIENTS: Tool = Tool {
-    names: &["released clients"],
+const RELEASED: Tool = Tool {
+    names: &["released programs"],
     debian: &[],
-    install: |_| releases::client(),
+    install: |_| releases::for_tests(),
 };
 
 /// Packages from PyPI for the steps of the demo. `pyspark.ml` needs numpy but does not declare it.

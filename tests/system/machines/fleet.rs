@@ -37,21 +37,27 @@ pub(super) struct Fleet {
     pub(super) machines: BTreeMap<String, Machine>,
     /// The machines have it as `/shared`.
     pub(super) shared: PathBuf,
-    room: Room,
+    pub(super) room: Room,
 }
 
 impl Fleet {
     /// Starts the `laptop` and the [`NODES`]. `None`: this host cannot have them.
     pub(super) fn new() -> Option<Self> {
-        let room = Room::new().filter(|_| needs::program("systemctl"))?;
-        let mut fleet = Self {
-            machines: BTreeMap::from([("laptop".to_owned(), room.machine("laptop", &[]))]),
-            shared: room.network.volume("shared").unwrap(),
-            room,
-        };
-        fs::write(fleet.on("laptop").file("note.star"), NOTE).unwrap();
+        let mut fleet = Self::empty()?;
+        let laptop = fleet.room.machine("laptop", &[]);
+        fs::write(laptop.file("note.star"), NOTE).unwrap();
+        fleet.machines.insert(laptop.name.clone(), laptop);
         NODES.into_iter().for_each(|it| fleet.add(it));
         Some(fleet)
+    }
+
+    pub(super) fn empty() -> Option<Self> {
+        let room = Room::new().filter(|_| needs::program("systemctl"))?;
+        Some(Self {
+            machines: BTreeMap::new(),
+            shared: room.network.volume("shared").unwrap(),
+            room,
+        })
     }
 
     /// Also starts Mesos on one machine, and prepares a cluster for it. `host` returns what the operator writes for a machine.
@@ -95,12 +101,14 @@ impl Fleet {
 
     /// Starts an empty machine with a new address.
     pub(super) fn add(&mut self, name: &str) {
-        let setup = Setup {
-            has_systemd: true,
-            ..Setup::with_mounts(&[&self.shared])
-        };
+        self.add_with(name, Setup::with_mounts(&[&self.shared]));
+    }
+
+    /// The first mount of `setup` becomes `/shared`.
+    pub(super) fn add_with(&mut self, name: &str, mut setup: Setup) {
+        setup.has_systemd = true;
         let machine = Machine::start(&self.room.network, name, setup).unwrap();
-        std::os::unix::fs::symlink(&self.shared, machine.file("/shared")).unwrap();
+        link_shared(&machine);
         until(&machine, "systemctl is-active multi-user.target");
         self.machines.insert(name.to_owned(), machine);
     }
@@ -128,7 +136,7 @@ impl Fleet {
     pub(super) fn rebuild(&mut self, names: &[&str]) {
         self.reboot(names, false);
         for name in names {
-            std::os::unix::fs::symlink(&self.shared, self.on(name).file("/shared")).unwrap();
+            link_shared(self.on(name));
         }
     }
 
@@ -188,9 +196,14 @@ impl Fleet {
     /// Waits until so many nodes are up, and the cluster has no problem and no change.
     #[track_caller]
     pub(super) fn wait_until_well(&self, nodes: usize) {
+        let mut shown = serde_json::Value::Null;
         wait_for("the cluster is well", DEADLINE, || {
             let output = self.tries("mesonctl --json cluster status 2>/dev/null").1;
             let view: serde_json::Value = serde_json::from_str(&output).ok()?;
+            if view["problems"] != shown {
+                shown = view["problems"].clone();
+                eprintln!("problems: {shown}");
+            }
             let up = view["nodes"]
                 .as_array()?
                 .iter()
@@ -238,6 +251,10 @@ impl Fleet {
         );
         format!("curl -sS --cacert example/certs/ca.pem -H 'Authorization: Bearer {token}'")
     }
+}
+
+fn link_shared(machine: &Machine) {
+    std::os::unix::fs::symlink(&machine.setup.mounts[0], machine.file("/shared")).unwrap();
 }
 
 pub(super) fn name(machine: &Machine) -> String {

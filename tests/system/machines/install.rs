@@ -8,7 +8,7 @@ use super::fleet::{Fleet, NODES, address, blocks, name};
 use super::run;
 
 /// Leaves on a machine what `apt-get install slurm-wlm` does. The programs and the users are those of the host.
-const SLURM_PACKAGE: &str = "
+pub(super) const SLURM_PACKAGE: &str = "
     install -d -o munge -g munge -m 711 /var/lib/munge /var/log/munge
     install -d -o slurm -g slurm /var/lib/slurm/slurmctld /var/lib/slurm/slurmd /var/log/slurm
     head -c 128 /dev/urandom >/etc/munge/munge.key; chown munge: /etc/munge/munge.key; chmod 600 /etc/munge/munge.key
@@ -20,13 +20,14 @@ const CHECK: &str = "mesond check --config /etc/meson/cluster.toml --node 1";
 /// Lists the files of Meson on a machine, with their owners and their content.
 const FILES: &str = "find /etc/meson /etc/systemd/system/mesond.service -type f -printf '%u %m ' -exec md5sum {} \\; 2>&1 | sort";
 
+pub(super) fn has_slurm() -> bool {
+    let unit = std::path::Path::new("/lib/systemd/system/slurmd.service");
+    available("slurm", unit.exists())
+}
+
 #[test]
 fn manual_leads_from_bare_machines_to_the_first_pipeline() {
-    let has_slurm = available(
-        "slurm",
-        std::path::Path::new("/lib/systemd/system/slurmd.service").exists(),
-    );
-    let Some(mut fleet) = has_slurm.then(Fleet::new).flatten() else {
+    let Some(mut fleet) = has_slurm().then(Fleet::new).flatten() else {
         return;
     };
     let [packages, once, each] = blocks("slurm.md", "Set up Slurm on bare machines");

@@ -1,14 +1,17 @@
 //! Separate machines. `separation` checks them with the shell, `cluster` installs Meson on them, and `spark` adds a Spark cluster.
 //! `install` and `truth` use the commands of the manual on a `fleet` with systemd. `nightly` operates the example of the guide.
+//! `regions` leads a `world` of three regions through each emergency.
 
 mod cluster;
 mod emergencies;
 mod fleet;
 mod install;
 mod nightly;
+mod regions;
 mod separation;
 mod spark;
 mod truth;
+mod world;
 
 use std::path::Path;
 use std::process::Command;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use meson_launcher::run;
-use meson_tests::{Dev, available, binaries, needs, path, root, text};
+use meson_tests::{Dev, binaries, needs, path, root, text};
 use serde_json::Value;
 
 use super::records::{assert_kept, entries, lines, read, recorded, release, with_ending};
@@ -164,9 +164,7 @@ fn released_python_package_works_with_the_coordinator() {
 /// This is a long test, because `cargo xtask test` must first build that program.
 #[test]
 fn released_mesonctl_works_with_the_coordinator() {
-    let (version, revision) = release();
-    let programs = root().join(format!(".meson/releases/{version}-{revision}-debug"));
-    if available("released clients", programs.join("mesonctl").is_file()) {
+    if let Some(programs) = needs::released_programs() {
         let python = programs.join("python");
         Client { programs, python }.check_session();
     }

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, setns};
 
 use super::holder::{Holder, SYSTEM_PATH};
+use super::network::CENTRE;
 use super::{Network, disk};
 use crate::{Process, end_of_log};
 
@@ -29,6 +30,8 @@ pub struct Setup {
     pub variables: BTreeMap<String, String>,
     /// The machine runs systemd, and has its own users, its own `/etc` and its own `/usr/local/bin`.
     pub has_systemd: bool,
+    /// A name from [`Network::add_site`]. `None`: the machine is at the central switch.
+    pub site: Option<String>,
 }
 
 impl Setup {
@@ -142,7 +145,7 @@ impl Machine {
         let systemd = self.setup.has_systemd.then_some(include_str!("systemd.sh"));
         let script = include_str!("boot.sh").to_owned() + systemd.unwrap_or_default();
         let init = Holder::start(&NEW_NAMESPACES, &script, &arguments)?;
-        network.connect(&port, true)?;
+        network.connect(&port, Some(self.setup.site.as_deref().unwrap_or(CENTRE)))?;
         let programs = String::from_iter(network.programs.iter().map(|it| text(it) + ":"));
         let mut variables = BTreeMap::from([
             ("HOME".to_owned(), disk::HOME.to_owned()),
@@ -168,7 +171,7 @@ impl Machine {
 
     pub(super) fn disconnect(&self) -> Result<()> {
         let running = self.running.as_ref();
-        running.map_or(Ok(()), |it| self.network.connect(&it.port, false))
+        running.map_or(Ok(()), |it| self.network.connect(&it.port, None))
     }
 
     pub(super) fn is_on(&self) -> bool {

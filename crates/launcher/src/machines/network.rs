@@ -1,12 +1,14 @@
-//! A switch with a name service.
+//! A switch with a name service, and distant sites.
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -16,6 +18,8 @@ use crate::{Device, run};
 /// The last byte of the host's address.
 const HOST: u8 = 254;
 const SWITCH: &str = "ip link add switch up type bridge";
+/// The name of that switch.
+pub(super) const CENTRE: &str = "switch";
 
 /// It ends with the last of its machines.
 pub struct Network {
@@ -27,6 +31,8 @@ pub struct Network {
     names: Mutex<BTreeMap<String, Ipv4Addr>>,
     addresses: AtomicU8,
     ports: AtomicU32,
+    /// Each ends when its pipe closes.
+    links: Mutex<Vec<Child>>,
 }
 
 impl Network {
@@ -46,6 +52,7 @@ impl Network {
             names: Mutex::default(),
             addresses: AtomicU8::new(0),
             ports: AtomicU32::new(0),
+            links: Mutex::default(),
         };
         fs::create_dir_all(network.names_folder())?;
         Ok(Arc::new(network))
@@ -66,12 +73,12 @@ impl Network {
         Ipv4Addr::new(10, 86, self.device.number, last)
     }
 
-    pub(super) fn host_address(&self) -> Ipv4Addr {
+    pub fn host_address(&self) -> Ipv4Addr {
         self.address(HOST)
     }
 
     /// Gives the host its address in the network. The kernel deletes the device with the switch.
-    pub(super) fn connect_host(&self) -> Result<()> {
+    pub fn connect_host(&self) -> Result<()> {
         let script = r#"
             ip link add "$1" type veth peer name host netns "$2"
             ip address add "$3/24" dev "$1"
@@ -81,7 +88,24 @@ impl Network {
         shell.arg(self.switch.file("ns/net"));
         shell.arg(self.host_address().to_string());
         run(shell.env("PATH", SYSTEM_PATH))?;
-        self.connect("host", true)
+        self.connect("host", Some(CENTRE))
+    }
+
+    /// Adds a switch for the machines with this [`Setup::site`](super::Setup::site). `delay` is the time of one way to the central switch.
+    pub fn add_site(&self, site: &str, delay: Duration) -> Result<()> {
+        let (near, far) = (self.new_port().1, self.new_port().1);
+        let mut link = self.switch.enter(&["--net"]);
+        link.args(["python3", "-c", include_str!("delay.py")]);
+        link.args([&delay.as_secs_f64().to_string(), &near, &far]);
+        let mut link = link.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let ready = link.stdout.take().context("no pipe")?.read_exact(&mut [0]);
+        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        links.push(link);
+        ready.context("cannot delay a link; it needs python3 and /dev/net/tun")?;
+        let mut ip = self.switch.enter(&["--net"]);
+        run(ip.args(["ip", "link", "add", site, "up", "type", "bridge"]))?;
+        self.connect(&near, Some(CENTRE))?;
+        self.connect(&far, Some(site))
     }
 
     /// Creates a folder that machines can mount.
@@ -117,12 +141,9 @@ impl Network {
         (self.switch.file("ns/net"), format!("port{number}"))
     }
 
-    /// Connects a port, or lets its packets vanish in both directions.
-    pub(super) fn connect(&self, port: &str, is_connected: bool) -> Result<()> {
-        let state = match is_connected {
-            true => &["master", "switch", "up"][..],
-            false => &["nomaster"],
-        };
+    /// Connects a port to a switch. `None`: its packets vanish in both directions.
+    pub(super) fn connect(&self, port: &str, switch: Option<&str>) -> Result<()> {
+        let state = switch.map_or(vec!["nomaster"], |it| vec!["master", it, "up"]);
         let mut ip = self.switch.enter(&["--net"]);
         run(ip.args(["ip", "link", "set", "dev", port]).args(state)).map(drop)
     }
