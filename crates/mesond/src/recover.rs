@@ -130,7 +130,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         );
     }
     println!(
-        "nodes {} can never return; start this node now",
+        "nodes {} can never return, and this node can start",
         listed(&lost)
     );
     Ok(())

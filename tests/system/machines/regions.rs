@@ -178,6 +178,11 @@ fn lose_region(world: &mut World) -> Vec<String> {
     wait_for_checkpoint(world);
     world.types(prepare);
     let first = installs.lines().next().unwrap();
+    let last = installs.lines().last().unwrap();
+    world.fleet.awaits(
+        &last.replace("install", "install --dry-run"),
+        "node 5 has the last replicas",
+    );
     world.types(&first.replace("install", "install --dry-run"));
     assert_eq!(world.follow(&world.types(prepare)), installs);
     assert!(!world.types(first).contains("stop the node"));

@@ -37,6 +37,11 @@ pub(super) async fn give_up(node: &Node<'_>, lost: &[u64], next: &Path) -> anyho
             "node {id} is running; take it out of --lost"
         )));
     }
+    if let Some(other) = view.as_ref().and_then(|it| witness(it, lost, nodes.own)) {
+        return Err(refusal(format!(
+            "node {other} has the last replicas of the lost nodes; run this command there first"
+        )));
+    }
     let (host, named) = (node.host, listed(lost));
     if view.is_none_or(|it| !leaderless(&it, lost).is_empty())
         && host.begins(&format!(
@@ -67,6 +72,18 @@ fn leaderless(view: &ClusterView, lost: &[u64]) -> Vec<u16> {
     let shards = view.shards.iter();
     let shards = shards.filter(|it| it.leader.is_none_or(|it| lost.contains(&it)));
     shards.map(|it| it.id).collect()
+}
+
+/// Returns a survivor with a replica of the shards without a leader, if the `own` node has none.
+fn witness(view: &ClusterView, lost: &[u64], own: u64) -> Option<u64> {
+    let stopped = leaderless(view, lost);
+    let shards = view.shards.iter().filter(|it| stopped.contains(&it.id));
+    let mut replicas = Vec::from_iter(shards.flat_map(|it| it.replicas.iter().copied()));
+    replicas.retain(|it| !lost.contains(it));
+    replicas
+        .first()
+        .copied()
+        .filter(|_| !replicas.contains(&own))
 }
 
 async fn wait_for_leaders(nodes: &Nodes, lost: &[u64]) -> anyhow::Result<ShapeView> {

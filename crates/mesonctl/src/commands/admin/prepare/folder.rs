@@ -10,7 +10,7 @@ use meson_certs::{
     AUTHORITY_CERTIFICATE, AUTHORITY_KEY, COORDINATORS_FOLDER, INTERMEDIATE_CERTIFICATE,
     INTERMEDIATE_KEY,
 };
-use meson_protocol::api::ShapeMember;
+use meson_protocol::api::{Group, ShapeMember};
 use meson_protocol::machine_file::{CONFIGURATION, FORMAT, KEYS, MachineFile, SECRET};
 
 use super::hosts::{Settings, host_of};
@@ -111,12 +111,12 @@ impl Folder {
         self.machines.values().map(|it| it.node).max().unwrap_or(0)
     }
 
-    /// Returns the member of each machine, as its own file has it.
-    pub(super) fn known_members(&self) -> Vec<ShapeMember> {
+    /// Returns the member of each machine and the groups, as its own file has them.
+    pub(super) fn known_members(&self) -> Vec<(ShapeMember, Vec<Group>)> {
         let member = |file: &MachineFile| {
             let settings = Settings::parse(file.files.get(CONFIGURATION)?).ok()?;
             let mut members = settings.members().ok()?.into_iter();
-            members.find(|it| it.id == file.node)
+            (members.find(|it| it.id == file.node)).zip(settings.groups().ok())
         };
         self.machines.values().filter_map(member).collect()
     }

@@ -10,28 +10,33 @@ use toml_edit::{Array, Item, value};
 use super::hosts::Settings;
 
 /// The nodes of lost regions.
-#[derive(Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Lost {
     pub(super) nodes: BTreeSet<u64>,
     /// The survivors that have the last replicas of their groups.
     pub(super) witnesses: BTreeSet<u64>,
 }
 
-/// `known` has the members that the folder has ever had. Without a `view` of the cluster, all stores stay.
+/// `known` has the members that the folder has ever had, each with the groups of its time. Without a `view` of the cluster, all stores stay.
 pub(super) fn delete(
     settings: &mut Settings,
     regions: &[String],
-    known: &[ShapeMember],
+    known: &[(ShapeMember, Vec<Group>)],
     view: Option<&ClusterView>,
     steps: &mut Vec<String>,
 ) -> Result<Lost, String> {
     let (present, mut lost) = (settings.members()?, Lost::default());
     for region in regions {
-        let of_region = |all: &[ShapeMember]| {
-            BTreeSet::from_iter(all.iter().filter(|it| it.region == *region).map(|it| it.id))
-        };
-        // A repeated command finds the members only in the files of their machines.
-        let nodes = [&present[..], known].map(of_region);
+        // A repeated command finds the members and their witnesses only in the files of their machines.
+        let earlier = Vec::from_iter(known.iter().filter(|it| it.0.region == *region));
+        let groups = earlier.iter().flat_map(|it| &it.1);
+        let groups = groups.filter(|it| it.home == *region);
+        lost.witnesses.extend(groups.flat_map(|it| &it.witnesses));
+        let own = present.iter().filter(|it| it.region == *region);
+        let nodes = [
+            BTreeSet::from_iter(own.map(|it| it.id)),
+            BTreeSet::from_iter(earlier.iter().map(|it| it.0.id)),
+        ];
         let nodes = nodes.into_iter().find(|it| !it.is_empty());
         lost.nodes.extend(nodes.ok_or_else(|| {
             let all = BTreeSet::from_iter(present.iter().map(|it| &it.region));
@@ -53,9 +58,6 @@ pub(super) fn delete(
     let members = settings.members()?;
     for (number, mut group) in settings.groups()?.into_iter().enumerate() {
         let before = group.clone();
-        if regions.contains(&group.home) {
-            lost.witnesses.extend(&group.witnesses);
-        }
         mend(&mut group, regions, &members, &pools)?;
         if let Some(table) = settings.groups_mut().nth(number) {
             if group.home != before.home {
@@ -75,7 +77,7 @@ pub(super) fn delete(
     for region in regions {
         let mut stores = view.iter().flat_map(|it| &it.stores);
         let is_down = stores.any(|it| it.region == *region && it.state == "down");
-        settle_store(settings, region, is_down, steps)?;
+        settle_store(settings, region, is_down, &pools, steps)?;
     }
     Ok(lost)
 }
@@ -149,6 +151,7 @@ fn settle_store(
     settings: &mut Settings,
     region: &str,
     is_down: bool,
+    pools: &[String],
     steps: &mut Vec<String>,
 ) -> Result<(), String> {
     let all = settings.table().remove("store");
@@ -179,7 +182,7 @@ fn settle_store(
     };
     store.remove(region);
     if is_default {
-        let heir = regional.keys().next();
+        let heir = (pools.iter().chain(regional.keys())).find(|it| regional.contains_key(*it));
         let heir = heir.ok_or("no store would be left; add a [store.REGION] of another region to cluster.toml, and install it first")?;
         steps.push(format!("make [store.{heir}] the default"));
         for key in ["url", "options"] {
@@ -248,7 +251,13 @@ region = '{it}'
         });
         let view = serde_json::from_value(view).unwrap();
         let regions = Vec::from_iter(regions.iter().map(|it| (*it).to_owned()));
-        let known = settings.members()?;
+        let groups = settings.groups()?;
+        let known = Vec::from_iter(
+            settings
+                .members()?
+                .into_iter()
+                .map(|it| (it, groups.clone())),
+        );
         let lost = delete(
             &mut settings,
             &regions,
@@ -264,7 +273,7 @@ region = '{it}'
             Some(&view),
             &mut Vec::new(),
         )?;
-        assert_eq!((settings.to_string(), &again.nodes), (text, &lost.nodes));
+        assert_eq!((settings.to_string(), &again), (text, &lost));
         Ok((settings, lost))
     }
 
