@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use meson_engine::error::listed;
-use meson_protocol::api::{ClusterShape, ClusterView, ShapePlan, ShapeView};
+use meson_protocol::api::{ClusterShape, ClusterView, Group, ShapePlan, ShapeView};
 use reqwest::Method;
 use tokio::time::{Instant, sleep};
 
@@ -79,6 +79,12 @@ fn witness(view: &ClusterView, lost: &[u64], own: u64) -> Option<u64> {
     let stopped = leaderless(view, lost);
     let shards = view.shards.iter().filter(|it| stopped.contains(&it.id));
     let mut replicas = Vec::from_iter(shards.flat_map(|it| it.replicas.iter().copied()));
+    // A node knows the replicas of such a shard only if it has one.
+    for (group, shards) in Group::numbered(&view.groups) {
+        if stopped.iter().any(|it| shards.contains(it)) {
+            replicas.extend(&group.witnesses);
+        }
+    }
     replicas.retain(|it| !lost.contains(it));
     replicas
         .first()
