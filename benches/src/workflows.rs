@@ -63,7 +63,7 @@ fn definition(name: &str, nodes: Vec<Node>) -> Definition {
 
 fn noop(name: String) -> NodeKind {
     NodeKind::Step(Box::new(Step {
-        retries: 0,
+        retries: Some(0),
         ..Step::new(name, StepKind::Noop)
     }))
 }

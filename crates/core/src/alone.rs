@@ -123,7 +123,7 @@ pub fn alone(
         .map(|step| NodeKind::Step(Box::new(step)))
         .collect();
     flow.extend(copy(step).map(|mut step| {
-        step.retries = 0;
+        step.retries = Some(0);
         step.cache = None;
         step.cleanup = false;
         for artifact in &mut step.produces {

@@ -20,6 +20,15 @@ impl TaskFailure {
         Self::new(FailureClass::Step, message, true)
     }
 
+    /// The process has succeeded, but has not left a result that can be stored.
+    pub fn bad_result(message: impl Into<String>) -> Self {
+        Self::step(message).because(FailureCause::Exit(0))
+    }
+
+    pub fn because(self, cause: FailureCause) -> Self {
+        Self(self.0.because(cause))
+    }
+
     /// A failure of the step itself. Each attempt would fail in the same way.
     pub fn permanent(message: impl Into<String>) -> Self {
         Self::new(FailureClass::Step, message, false)
@@ -125,7 +134,7 @@ pub fn from_exit(exit: Exit, stderr: &str) -> Option<TaskFailure> {
         Exit::Signal(signal) => FailureCause::Signal(signal),
     };
     let failure = TaskFailure::step(message).retryable(retryable);
-    Some(TaskFailure(failure.0.because(cause)))
+    Some(failure.because(cause))
 }
 
 /// Keeps only the last state of each line. A progress bar replaces its line after a carriage return.

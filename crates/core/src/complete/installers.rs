@@ -133,7 +133,7 @@ fn helper(wanted: &Installation, name: String, program: Install) -> Step {
         pool: wanted.pool.clone(),
         owner: wanted.owner.clone(),
         // uv repeats failed downloads itself.
-        retries: 1,
+        retries: Some(1),
         ..Step::new(name, StepKind::Command(Command::Install(program)))
     }
 }

@@ -302,9 +302,10 @@ pub struct Step {
     /// The slots that each attempt needs, by the name of the limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<String, u32>,
-    /// How many times a failed step is started again. Infrastructure failures do not count.
-    #[serde(default = "default_retries")]
-    pub retries: u32,
+    /// How many times a failed step is started again. Infrastructure failures do not count. `None`: never after its own
+    /// error, and twice after other failures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retries: Option<u32>,
     /// The pause before each retry, and between two looks for data. `None`: it grows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_delay: Option<Duration>,
@@ -385,7 +386,7 @@ impl Step {
             spread: None,
             gang: Gang::default(),
             limits: BTreeMap::new(),
-            retries: DEFAULT_RETRIES,
+            retries: None,
             retry_delay: None,
             timeout: None,
             max_silence: None,
@@ -396,13 +397,6 @@ impl Step {
             owner: "".into(),
         }
     }
-}
-
-/// Number of retries for a step that does not set it.
-pub const DEFAULT_RETRIES: u32 = 2;
-
-fn default_retries() -> u32 {
-    DEFAULT_RETRIES
 }
 
 /// The reaction to an unreachable agent. The attempt may still run there, and the agent may

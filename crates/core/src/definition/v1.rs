@@ -22,6 +22,9 @@ use crate::expression::{Piece, ResolvedText, Template};
 /// The number of this format.
 pub const FORMAT_1: u16 = 1;
 
+/// Those of a step that states none.
+const RETRIES: u32 = 2;
+
 const SCRIPT: &str = "script";
 /// The labels that an executor reads.
 pub(crate) const HIVE: &str = "hive";
@@ -300,6 +303,7 @@ fn read_step(step: &mut Step) {
         step.label == HIVE && matches!(step.command(), Some(Command::Shell(_)));
     (step.image, step.used_again) = (found.image, found.used_again);
     (step.dynamic, step.packages) = (found.dynamic.map(|it| it.0), None);
+    step.retries.get_or_insert(RETRIES);
     step.cache.iter_mut().for_each(read_cache);
 }
 
@@ -330,6 +334,7 @@ fn write_step(step: &mut Step) {
         variables.optional_words = script.optional_words;
     }
     variables.add_to(&mut step.env);
+    step.retries.get_or_insert(0);
     step.cache.iter_mut().for_each(write_cache);
 }
 
@@ -381,6 +386,7 @@ fn fits(step: &Step) -> bool {
     write_step(&mut stored);
     read_step(&mut stored);
     stored.label.clone_from(&step.label);
+    stored.retries = step.retries;
     // Both ways to request a folder have the same effect.
     if let Some(workdir) = stored.workdir.take_if(|_| step.workdir.is_none()) {
         stored
@@ -401,7 +407,7 @@ impl Definition {
         }
     }
 
-    /// Returns whether format 1 can store it. Only labels may change.
+    /// Returns whether format 1 can store it. Only labels and unstated retries may change.
     pub fn fits_format_1(&self) -> bool {
         let mut events = self.automation.notify.values().flatten();
         self.all_steps().into_iter().all(fits)

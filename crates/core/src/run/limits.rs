@@ -37,6 +37,9 @@ pub const PAGE_BYTES: usize = 256 << 10;
 pub const PAGE_RESULTS: usize = 2_048;
 /// Maximum number of pages. The last one has a reference for each of the others, and must fit into a task (1 MiB).
 pub const PAGES: u32 = 2_500;
+/// New attempts of a step without `retries`, after failures that are not [its own error](super::Failure::is_own_error).
+pub const RESTARTS: u32 = 2;
+
 /// Maximum number of retries of a run that start from a step in some iterations of a loop.
 pub const PARTIAL_RETRIES: usize = 16;
 /// Maximum number of steps to evaluate a condition for all iterations of a loop. See

@@ -92,7 +92,7 @@ impl Checker<'_, '_> {
     }
 
     fn numbers(&mut self) {
-        let retries = self.step.retries;
+        let retries = self.step.retries.unwrap_or_default();
         if retries > MAX_RETRIES {
             let message = format!("{retries} retries are more than the limit of {MAX_RETRIES}");
             self.add("retries", "bad_number", message, "");

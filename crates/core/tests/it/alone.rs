@@ -50,7 +50,7 @@ fn step_runs_alone_with_the_given_values() {
     let (_, fit) = world.plan.definition().step_named("fit").unwrap();
     assert_eq!(
         (fit.retries, fit.produces[0].id.0.as_str()),
-        (0, "${{ run.id }}")
+        (Some(0), "${{ run.id }}")
     );
     let instance = world.instance("fit:0");
     let spec = world.launch_spec(&instance, Attempt(1)).unwrap();

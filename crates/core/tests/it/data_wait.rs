@@ -59,7 +59,7 @@ fn missing_data_fails_at_once_without_a_wait() {
 fn retry_delay_is_the_pause_after_a_failure_of_the_step() {
     let mut world = World::begin(
         step("a")
-            .with(|it| (it.retries, it.retry_delay) = (2, Some(HOUR)))
+            .with(|it| (it.retries, it.retry_delay) = (Some(2), Some(HOUR)))
             .define(),
     );
     for (class, is_chosen) in [

@@ -39,7 +39,7 @@ pub(crate) fn step(name: &str) -> Flow {
     let kind = StepKind::Command(Command::Shell(Template("true".to_owned())));
     Flow::Step(Box::new(Step {
         outputs: vec!["out".to_owned()],
-        retries: 0,
+        retries: Some(0),
         ..Step::new(name, kind)
     }))
 }
@@ -114,7 +114,7 @@ impl Flow {
     }
 
     pub(crate) fn retries(self, retries: u32) -> Self {
-        self.with(|step| step.retries = retries)
+        self.with(|step| step.retries = Some(retries))
     }
 
     /// Requests `mib` of memory with `resources = auto(max_mem = …)`.

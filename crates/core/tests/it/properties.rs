@@ -249,7 +249,7 @@ impl std::fmt::Debug for Case {
                     "\n  {id}: {} {} retries {} timeout {:?} produces {}",
                     step.name,
                     step.kind.name(),
-                    step.retries,
+                    step.retries.unwrap_or_default(),
                     step.timeout,
                     step.produces.len()
                 )?,

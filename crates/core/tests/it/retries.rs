@@ -408,3 +408,30 @@ fn exit_code_is_read_from_the_message_only_without_a_cause() {
     failure.cause = None;
     assert_eq!(failure.exit_code(), Some(127));
 }
+
+#[test]
+fn step_without_retries_is_repeated_only_after_a_failure_from_outside() {
+    use meson_core::run::FailureCause::{Exit, Other, Signal};
+    for (cause, resumes, attempts) in [
+        (Exit(1), false, 1),
+        (Exit(0), false, 1),
+        (Signal(11), false, 1),
+        (Exit(139), false, 1),
+        (Signal(9), false, 3),
+        (Exit(143), false, 3),
+        (Other, false, 3),
+        (Exit(1), true, 3),
+    ] {
+        let flow = step("a").with(|it| (it.retries, it.options.resumes) = (None, resumes));
+        let mut world = World::begin(flow.define());
+        for attempt in 1..=attempts {
+            assert_eq!(world.state(), RunState::Running, "{cause:?}");
+            if attempt > 1 {
+                world.fire("a");
+            }
+            let failure = Failure::new(FailureClass::Step, "it fails").because(cause.clone());
+            world.end("a", Outcome::Failed(failure));
+        }
+        assert_eq!(world.state(), RunState::Failed, "{cause:?}");
+    }
+}

@@ -1,7 +1,7 @@
 //! The arguments that every step function takes.
 
 use meson_core::definition::{
-    Command, DEFAULT_RETRIES, ProcessOptions, ProducedArtifact, Step, StepKind, UnreachablePolicy,
+    Command, ProcessOptions, ProducedArtifact, Step, StepKind, UnreachablePolicy,
 };
 use meson_core::expression::Expression;
 use meson_core::matching::{Gang, PRIORITIES, Spread};
@@ -73,10 +73,7 @@ pub(super) fn step(
     refuse_warm(&args, &gang, &kind)?;
     let limits = limits(&args, &kind)?;
     // Another attempt would run all steps of the inner workflow again, and these have their own retries.
-    let retries = match kind {
-        StepKind::Workflow { .. } => 0,
-        _ => DEFAULT_RETRIES,
-    };
+    let retries = matches!(kind, StepKind::Workflow { .. }).then_some(0);
     let (regions, pool) = (regions(&args)?, args.string("pool")?.unwrap_or_default());
     if regions.len() > 1 && !pool.is_empty() {
         return Err(Fault::new(
@@ -112,7 +109,7 @@ pub(super) fn step(
         spread,
         gang,
         limits,
-        retries: args.integer("retries", 0)?.unwrap_or(retries),
+        retries: args.integer("retries", 0)?.or(retries),
         timeout: positive_duration(&args, "timeout")?,
         retry_delay: positive_duration(&args, "retry_delay")?,
         max_silence: positive_duration(&args, "max_silence")?,

@@ -36,7 +36,7 @@ pub(super) fn step(
         title: args.string("title")?.unwrap_or_default(),
         outputs,
         inputs,
-        retries: 0,
+        retries: Some(0),
         timeout: match kind {
             StepKind::Builtin(_) => None,
             _ => positive_duration(args, "timeout")?,

@@ -22,7 +22,7 @@ workflow(name = "w", params = [date], flow = data >> ask >> when(cond = "ask.cho
     assert_eq!(data.timeout, Some("6h".parse().unwrap()));
     assert_eq!(
         (data.retries, &data.outputs[..]),
-        (0, &["rows".to_owned()][..])
+        (Some(0), &["rows".to_owned()][..])
     );
     let expected = StepKind::Signal {
         name: Template("data-${{ params.date }}".to_owned()),

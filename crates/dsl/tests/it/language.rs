@@ -116,7 +116,7 @@ fn common_arguments_are_stored_in_the_step() {
         (MilliCpus(250), Bytes(1 << 30), Bytes(2 << 30))
     );
     assert_eq!((step.resources.gpus, step.resources.ports), (1, 2));
-    assert_eq!((step.resources.stated, step.retries), (true, 0));
+    assert_eq!((step.resources.stated, step.retries), (true, Some(0)));
     assert_eq!(
         self::step("noop(resources = auto(ports = 3))")
             .resources

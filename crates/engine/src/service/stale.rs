@@ -57,7 +57,7 @@ impl Checks {
         let step = Step {
             inputs: [("url".to_owned(), Template("${{ url }}".to_owned()))].into(),
             outputs: own.outputs,
-            retries: 0,
+            retries: Some(0),
             env: own.env,
             secrets: own.secrets,
             require: own.require.filter(|it| {

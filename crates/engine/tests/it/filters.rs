@@ -61,7 +61,7 @@ async fn condition_selects_runs_from_all_shards() {
     for n in 0..12 {
         let (name, step) = [("a", "works"), ("b", "fails"), ("c", "hangs")][n % 3];
         let mut step = task(step);
-        step.retries = 0;
+        step.retries = Some(0);
         let mut tags = BTreeMap::from([("n".to_owned(), n.to_string())]);
         if n < 6 {
             tags.insert("team".to_owned(), "ads".to_owned());
@@ -133,7 +133,7 @@ async fn retry_repeats_selected_iterations_only() {
     });
     let world = World::open(dir.path(), &cluster).await;
     let mut train = task("train");
-    train.retries = 0;
+    train.retries = Some(0);
     let flow = sequence([for_each(6, None, train), task("after").into()]);
     let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "failed");
@@ -212,7 +212,7 @@ async fn iterations_are_searched_and_summarized() {
     });
     let world = World::open(dir.path(), &cluster).await;
     let mut train = task("train");
-    train.retries = 0;
+    train.retries = Some(0);
     train.outputs = vec!["rmse".to_owned()];
     let run = world.submit_flow("w-1", for_each(6, None, train)).await;
     let engine = &world.engine;

@@ -19,7 +19,7 @@ use crate::world::{World, request};
 
 fn report() -> Definition {
     let mut train = task("train");
-    train.retries = 0;
+    train.retries = Some(0);
     Definition {
         params: vec![Param {
             is_given: false,

@@ -92,7 +92,7 @@ async fn open(dir: &Path, cluster: &Arc<Cluster>, team: &Arc<Team>, hour: u64) -
 /// A workflow that notifies the team of all events.
 fn report(deadline: Option<units::Duration>) -> Definition {
     let step = Step {
-        retries: 0,
+        retries: Some(0),
         ..task("count")
     };
     let mut definition = workflow("report", step);

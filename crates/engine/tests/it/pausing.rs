@@ -128,7 +128,7 @@ async fn failed_run_continues_after_a_skipped_step() {
     });
     let world = World::open(dir.path(), &cluster).await;
     let mut b = task("b");
-    b.retries = 0;
+    b.retries = Some(0);
     let flow = sequence([task("a").into(), b.into(), task("c").into()]);
     let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "failed");

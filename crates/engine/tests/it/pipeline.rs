@@ -94,7 +94,7 @@ async fn step_without_retries_left_fails_the_run() {
     });
     let world = World::open(dir.path(), &cluster).await;
     let mut hopeless = task("hopeless");
-    hopeless.retries = 0;
+    hopeless.retries = Some(0);
     let flow = sequence([task("flaky").into(), hopeless.into(), task("never").into()]);
     let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "failed");
@@ -244,9 +244,9 @@ async fn failed_child_run_fails_its_step() {
     let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Fail(FailureClass::Step));
     let world = World::open(dir.path(), &cluster).await;
     let mut bad = task("bad");
-    bad.retries = 0;
+    bad.retries = Some(0);
     let mut sub = child("sub", workflow("inner", bad));
-    sub.retries = 0;
+    sub.retries = Some(0);
     let run = world.submit("outer-1", &workflow("outer", sub)).await;
     assert_eq!(world.ended(&run).await.state, "failed");
     let view = world.engine.run(&run).await.unwrap();

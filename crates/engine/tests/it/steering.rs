@@ -276,7 +276,7 @@ async fn retry_repeats_only_the_failed_steps() {
     });
     let world = World::open(dir.path(), &cluster).await;
     let mut b = task("b");
-    b.retries = 0;
+    b.retries = Some(0);
     let flow = sequence([task("a").into(), b.into(), noop("c").into()]);
     let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "failed");

@@ -75,7 +75,7 @@ pub(super) async fn outputs(
         let name = &artifact.name;
         let path = layout.accessible(layout.artifact(name));
         let Some(path) = path.filter(|path| can_be_stored(path)) else {
-            return Err(TaskFailure::step(format!(
+            return Err(TaskFailure::bad_result(format!(
                 "missing artifact {name}: the step wrote neither a file nor a folder; write one to the path in \
                  $MESON_ARTIFACT_{}",
                 variable(name)
@@ -145,7 +145,7 @@ fn contains_secret() -> TaskFailure {
 
 fn read(file: &Path) -> Result<Vec<u8>, TaskFailure> {
     let failed = |error| {
-        TaskFailure::step(format!(
+        TaskFailure::bad_result(format!(
             "cannot read the outputs: {error}; the step must leave a regular file at $MESON_OUTPUT"
         ))
     };
@@ -187,7 +187,7 @@ pub(super) fn upload_files<'a>(
                 .and_then(|path| layout.accessible(path))
                 .filter(|path| can_be_stored(path))
                 .ok_or_else(|| {
-                    TaskFailure::step(format!(
+                    TaskFailure::bad_result(format!(
                         "cannot store output {name}: there is no file {}; write the file before the step ends, and give \
                          its path relative to the working directory",
                         given.display()

@@ -59,7 +59,7 @@ impl Handover {
             let folder = self.layout.root().join(index.to_string());
             let copied = blocking(move || copy(&container, &path, &folder)).await?;
             let (source, target) = copied.map_err(|error| {
-                TaskFailure::step(format!(
+                TaskFailure::bad_result(format!(
                     "cannot copy {} from the container: {error}",
                     given.display()
                 ))

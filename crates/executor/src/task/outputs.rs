@@ -149,7 +149,7 @@ pub fn parse(
         let problem = invalid
             .get(*first)
             .map_or_else(|| "the step did not write it".to_owned(), String::clone);
-        return Err(TaskFailure::step(format!(
+        return Err(TaskFailure::bad_result(format!(
             "missing output {names}: {problem}; append a line {first}=<json> to the file $MESON_OUTPUT"
         )));
     }

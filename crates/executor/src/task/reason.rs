@@ -32,6 +32,7 @@ pub(super) fn of_exit(attempt: &Attempt<'_>, exit: Exit, secrets: &Secrets) -> O
         return from_exit(exit, &ending_with("", &attempt.with_short_paths(&reason)));
     }
     let stderr = attempt.with_short_paths(&attempt.logs.stderr.tail());
+    let has_taken_port = stderr.to_lowercase().contains("address already in use");
     // Before the text is changed, which could leave a part of a secret.
     let reported = secrets.masker().mask(&read(attempt).unwrap_or_default());
     let text = match attempt.with_short_paths(&reported).trim() {
@@ -51,7 +52,13 @@ pub(super) fn of_exit(attempt: &Attempt<'_>, exit: Exit, secrets: &Secrets) -> O
         let text = format!("{}; {NO_TERMINAL}", text.trim_end());
         return Some(from_exit(exit, text.trim_start_matches("; "))?.retryable(false));
     }
-    from_exit(exit, &text)
+    let failure = from_exit(exit, &text)?;
+    // The next attempt of a gang gets another port.
+    let is_gang = attempt.payload.spec.hosts.len() > 1;
+    match is_gang && has_taken_port {
+        true => Some(failure.because(meson_core::run::FailureCause::Other)),
+        false => Some(failure),
+    }
 }
 
 fn read(attempt: &Attempt<'_>) -> io::Result<String> {

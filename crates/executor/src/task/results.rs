@@ -46,7 +46,7 @@ impl<'a> Results<'a> {
             let message = format!("cannot store artifact {name}: {error}");
             match &error {
                 Error::Unsafe { .. } | Error::TooLarge { .. } => TaskFailure::permanent(message),
-                Error::Changed { .. } => TaskFailure::step(message),
+                Error::Changed { .. } => TaskFailure::bad_result(message),
                 other => TaskFailure::infrastructure(message).retryable(other.is_retryable()),
             }
         })?;

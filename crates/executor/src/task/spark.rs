@@ -247,9 +247,11 @@ impl Application<'_> {
     }
 
     fn of_failed_driver(&self, note: String) -> TaskFailure {
+        // The master does not report the exit code.
+        let failure = TaskFailure::step(note).because(meson_core::run::FailureCause::Exit(1));
         match reason(self.attempt) {
-            Some(exception) => TaskFailure::step(note).ending_with(&exception),
-            None => TaskFailure::step(note),
+            Some(exception) => failure.ending_with(&exception),
+            None => failure,
         }
     }
 

@@ -298,7 +298,7 @@ impl Transition<'_> {
         let message = truncate(&failure.message, Failure::MAX_MESSAGE_BYTES).to_owned();
         let failure = self.check_memory_limit(instance, record, Failure { message, ..failure });
         let failures = record.failures[failure.class as usize];
-        let retries = self.plan.step(instance.node).map_or(0, |step| step.retries);
+        let retries = self.retries(instance, &failure);
         // Any other step would need the same time again.
         let continues = failure.class == FailureClass::Timeout && self.resumes(instance);
         let budget = match failure.class {
@@ -343,6 +343,17 @@ impl Transition<'_> {
             };
             self.end_step(instance, state, Some(failure), BTreeMap::new());
         }
+    }
+
+    /// Returns the limit for a failure that is no infrastructure failure.
+    fn retries(&self, instance: &Instance, failure: &Failure) -> u32 {
+        let stated = self
+            .plan
+            .step(instance.node)
+            .map_or(Some(0), |it| it.retries);
+        // A program that resumes does not repeat its work.
+        let repeats_effects = failure.is_own_error() && !self.resumes(instance);
+        stated.unwrap_or(if repeats_effects { 0 } else { limits::RESTARTS })
     }
 
     fn timeout_failure(&self, instance: &Instance) -> Failure {

@@ -10,6 +10,9 @@ use crate::ids::{RunId, TaskId};
 /// Executors and brokers of release 0.6 put this before the message of [`FailureCause::NotStarted`].
 const WORDS_OF_0_6: &str = "displaced by other work: ";
 
+/// SIGHUP, SIGKILL and SIGTERM.
+const FROM_OUTSIDE: [i32; 3] = [1, 9, 15];
+
 /// Why an attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
@@ -76,9 +79,21 @@ impl Failure {
 
     pub fn exit_code(&self) -> Option<i32> {
         match self.cause() {
-            FailureCause::Exit(code) => Some(code),
+            FailureCause::Exit(code) if code != 0 => Some(code),
             _ => None,
         }
+    }
+
+    /// Returns whether the program has ended itself. Another attempt would repeat its effects, without a reason to end otherwise.
+    pub fn is_own_error(&self) -> bool {
+        self.class == FailureClass::Step
+            && match self.cause() {
+                // A shell adds 128 to the signal of its command.
+                FailureCause::Exit(code) => !FROM_OUTSIDE.iter().any(|it| it + 128 == code),
+                FailureCause::Signal(signal) => !FROM_OUTSIDE.contains(&signal),
+                FailureCause::ChildRun(_) => true,
+                _ => false,
+            }
     }
 }
 
@@ -86,7 +101,7 @@ impl Failure {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FailureCause {
-    /// The exit code of the step's process.
+    /// The exit code of the step's process. 0: its results are missing or cannot be kept.
     Exit(i32),
     /// A signal that the executor did not send.
     Signal(i32),

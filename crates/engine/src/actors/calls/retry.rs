@@ -105,7 +105,7 @@ mod tests {
         let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Fail(FailureClass::Step));
         let world = World::open(dir.path(), &cluster).await;
         let mut step = task("a");
-        step.retries = 0;
+        step.retries = Some(0);
         let definition = workflow("loaded", for_each(3, None, step));
         let run = world.submit("loaded-1", &definition).await;
         world.ended(&run).await;

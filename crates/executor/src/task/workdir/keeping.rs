@@ -130,7 +130,7 @@ impl Workdir {
                 .for_each(|it| drop(fs::remove_file(&it.path)))
         })
         .await;
-        Some(TaskFailure::step(format!(
+        Some(TaskFailure::bad_result(format!(
             "cannot keep the files of the step: the disk of {host} is full, so Meson has deleted {names}; write less, or use a larger disk"
         )))
     }

@@ -114,8 +114,10 @@ def _step(typed: dict[str, Any], place: int) -> dict[str, Any]:
         ignored = {f"(ignores {' '.join(cache['ignored'])})": ""} if "ignored" in cache else {}
         version = {"(version)": cache["version"]} if "version" in cache else {}
         step["cache"] = {"files": {**cache["files"], **ignored, **version}}
+    retries = step.pop("retries", 2)
     fields = list(step.items())
-    return dict([*fields[:place], ("env", env), *fields[place:]]) if env else step
+    fields.insert(list(step).index("resources"), ("retries", retries))
+    return dict([*fields[:place], ("env", env), *fields[place:]]) if env else dict(fields)
 
 
 def _argv(program: str, fields: Any) -> Any:

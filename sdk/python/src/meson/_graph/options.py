@@ -414,7 +414,7 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
     switches = ("read_only_inputs", "one_log", "warm", "cold", "unobserved")
     if chosen := {name: True for name in switches if fields.pop(name, False)}:
         fields["options"] = chosen
-    return {"retries": 2, "resources": _DEFAULT_RESOURCES, **fields}
+    return {"resources": _DEFAULT_RESOURCES, **fields}
 
 
 def workflow_fields(options: Mapping[str, object]) -> dict[str, Any]:

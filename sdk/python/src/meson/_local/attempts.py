@@ -42,7 +42,7 @@ class Attempts(training.Attempt):
     def retried(self, call: Call) -> Iterator[None]:
         """Runs the block as an attempt, and hides its exception if another attempt must follow."""
         self._number += 1
-        self._has_retries = self._failures < call.fields["retries"]
+        self._has_retries = self._failures < call.fields.get("retries", 0)
         earlier, self.values = self.values, []
         try:
             yield

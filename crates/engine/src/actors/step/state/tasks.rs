@@ -44,21 +44,20 @@ pub(super) fn result(tasks: &mut [TaskStatus]) -> Option<(Outcome, Measured, Vec
 /// because only this task has outputs.
 ///
 /// Otherwise it is the failure that probably caused the others: an infrastructure failure, or else
-/// a lack of memory, or else the first failure. When an agent is lost, the other tasks often fail
+/// a lack of memory, or else one that is no error of the program, or else the first one. When an agent is lost, the other tasks often fail
 /// before the loss is noticed, and this must not use one of the step's retries.
 fn outcome(tasks: &[TaskStatus]) -> Option<Outcome> {
     let ends = || tasks.iter().filter_map(|task| task.end.as_ref());
-    let priority = |class: FailureClass| match class {
+    let priority = |failure: &Failure| match failure.class {
         FailureClass::Infrastructure => 0,
         FailureClass::OutOfMemory => 1,
+        _ if failure.is_own_error() => 3,
         FailureClass::Step | FailureClass::Timeout => 2,
     };
     let failures = (0..).zip(tasks).filter_map(|(rank, task)| {
         let end = task.end.as_ref()?;
         match &end.outcome {
-            Outcome::Failed(failure) => {
-                Some((priority(failure.class), end.position, rank, failure))
-            }
+            Outcome::Failed(failure) => Some((priority(failure), end.position, rank, failure)),
             _ => None,
         }
     });
