@@ -170,3 +170,37 @@ fn step_with_existing_artifact_is_skipped_unless_forced() {
         log(&third).trim()
     );
 }
+
+#[test]
+fn failed_line_ends_a_step_once_and_a_kill_repeats_it() {
+    let dev = Dev::start(&[]);
+    for (number, (text, state, lines)) in [
+        ("sort no-such-file; echo after >> $LINES", "failed", 1),
+        (
+            "false || true; seq 99999 | head -n 1 >> $LINES",
+            "succeeded",
+            2,
+        ),
+        ("set +e; false; echo after >> $LINES", "succeeded", 2),
+        ("test $MESON_ATTEMPT = 2 || kill -9 $$", "succeeded", 2),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let file = dev.data().with_file_name(format!("lines-{number}"));
+        let step = format!(
+            "command(name = 'a', run = 'echo >> $LINES; {text}', env = {{'LINES': {file:?}}})"
+        );
+        let flow = dev.file(
+            &format!("f{number}"),
+            &format!("workflow(name = 'w', flow = {step})"),
+        );
+        let run = dev.ended(&dev.submit(&flow, &[]), DEADLINE);
+        let written = std::fs::read_to_string(file).unwrap().lines().count();
+        assert_eq!(
+            (run["state"].as_str(), written),
+            (Some(state), lines),
+            "{text}"
+        );
+    }
+}

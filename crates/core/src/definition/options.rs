@@ -1,4 +1,4 @@
-//! Settings for the process of a step. They are no part of the key of its result.
+//! Settings for the process of a step. Only `stops_at_failure` is a part of the key of its result.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -23,6 +23,9 @@ pub struct ProcessOptions {
     /// The program resumes by itself, so each attempt gets the kept files of the one before.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub resumes: bool,
+    /// The text for a shell ends at its first failed command, as with `sh -e`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stops_at_failure: bool,
     /// A shell command finds `spark-sql`. Only format 1 sets this, for the label `hive`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub finds_spark: bool,

@@ -99,7 +99,7 @@ pub(crate) struct Variables<T> {
     pub(crate) threads: Option<u64>,
 }
 
-fn switches(options: &mut ProcessOptions) -> [(&'static str, &mut bool); 6] {
+fn switches(options: &mut ProcessOptions) -> [(&'static str, &mut bool); 7] {
     [
         ("MESON_READ_ONLY_INPUTS", &mut options.read_only_inputs),
         ("MESON_ONE_LOG", &mut options.one_log),
@@ -107,6 +107,7 @@ fn switches(options: &mut ProcessOptions) -> [(&'static str, &mut bool); 6] {
         ("MESON_COLD", &mut options.cold),
         ("MESON_UNOBSERVED", &mut options.unobserved),
         ("MESON_RESUMES", &mut options.resumes),
+        ("MESON_STOPS_AT_FAILURE", &mut options.stops_at_failure),
     ]
 }
 
@@ -223,6 +224,7 @@ pub(crate) fn variables_in_key(step: &Step) -> BTreeMap<String, Template> {
         image: step.image.clone(),
         ..Variables::default()
     };
+    variables.options.stops_at_failure = step.options.stops_at_failure;
     if let Some(Command::Script(script)) = step.command() {
         variables.shell_words.clone_from(&script.shell_words);
         variables.optional_words.clone_from(&script.optional_words);

@@ -86,6 +86,7 @@ pub(super) fn step(
         .help("remove `pool` to use the default pool of each region")
         .arg("pool"));
     }
+    let stops_at_failure = matches!(kind, StepKind::Command(Command::Shell(_)));
     let mut step = Step {
         name: String::new(),
         title: args.string("title")?.unwrap_or_default(),
@@ -129,6 +130,7 @@ pub(super) fn step(
             warm: args.boolean("warm")?,
             cold: args.boolean("cold")?,
             unobserved: args.take("observe").is_some() && !args.boolean("observe")?,
+            stops_at_failure,
             ..ProcessOptions::default()
         },
     };

@@ -94,7 +94,12 @@ pub(super) fn plan(
     let argv = match &spec.kind {
         LaunchKind::Shell(text) => {
             let script = render(text, Quoting::Shell, artifacts, layout)?;
-            checked(vec!["sh".to_owned(), "-c".to_owned(), script])?
+            let option = if spec.options.stops_at_failure {
+                "-ec"
+            } else {
+                "-c"
+            };
+            checked(vec!["sh".to_owned(), option.to_owned(), script])?
         }
         LaunchKind::Argv(words) => plain(words)?,
         LaunchKind::Function(call) => plain(&LaunchKind::argv_of_function(call))?,

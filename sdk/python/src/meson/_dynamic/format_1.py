@@ -98,6 +98,7 @@ def _step(typed: dict[str, Any], place: int) -> dict[str, Any]:
     step, command = dict(typed), command_of(typed)
     options, script, workdir = dict(step.pop("options", {})), command.get("script", command), step.pop("workdir", None)
     image = step.pop("image", None)
+    options.pop("stops_at_failure", None)
     settings = {
         **{name: " ".join(map(str, script.get(name, ()))) for name in ("shell_words", "optional_words")},
         "resumes": options.pop("resumes", False) and "1",

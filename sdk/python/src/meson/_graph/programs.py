@@ -94,7 +94,10 @@ def command(run: object = None, *, argv: Words | None = None, **options: Any) ->
     if (run is None) == (argv is None):
         raise MesonError(f'command(){user_line()} needs either a shell command or argv=["program", ...]')
     kind = {"shell": word("run", run)} if argv is None else {"argv": _words("argv", argv)}
-    return Placeholder(add_step("", {"command": kind}, options, "command"))
+    call = add_step("", {"command": kind}, options, "command")
+    if argv is None:
+        call.fields["options"] = {**call.fields.get("options", {}), "stops_at_failure": True}
+    return Placeholder(call)
 
 
 @adds_steps
