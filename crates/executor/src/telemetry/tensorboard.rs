@@ -125,7 +125,10 @@ struct Place {
 impl Place {
     /// `add_scalars` writes one tag to several folders below the main file.
     fn child(&self, name: &str, has_events: bool) -> Self {
+        // `add_hparams` names its folder after the present time, which no search could know.
+        let is_time = name.contains('.') && name.parse::<f64>().is_ok_and(|it| it > 1e9);
         let prefix = match self.is_below_events {
+            _ if is_time => self.prefix.clone(),
             true => format!("{}{name}/", self.prefix),
             false if has_events || SPLITS.contains(&name) => format!("{name}/"),
             false => String::new(),
@@ -300,6 +303,12 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn folder_of_add_hparams_is_no_part_of_a_name() {
+        let prefix = |name| Place::default().child(name, true).prefix;
+        assert_eq!(["1799149796.5516381", "0.1"].map(prefix), ["", "0.1/"]);
+    }
 
     #[test]
     fn data_sets_hide_no_other_folder() {
