@@ -238,7 +238,16 @@ fn node_whose_mount_hangs_hands_its_work_over() {
         return;
     };
     fleet.wait_until_well(3);
-    let node = fleet.on("node-1");
+    fleet.types("mesonctl run note.star --wait");
+    // The node with the broker is the worst case.
+    let subscribed = |it| {
+        run(
+            fleet.on(it),
+            "grep subscribed /var/log/mesond.log | tail -n 1",
+        )
+    };
+    let (number, host) = (1..).zip(NODES).max_by_key(|it| subscribed(it.1)).unwrap();
+    let (node, other) = (fleet.on(host), NODES[number % NODES.len()]);
     fs::write(node.file("hang.py"), HANG).unwrap();
     let shared = fleet.shared.display();
     run(
@@ -247,11 +256,19 @@ fn node_whose_mount_hangs_hands_its_work_over() {
             "test -e /dev/fuse || mknod /dev/fuse c 10 229; systemd-run --unit hang python3 $PWD/hang.py {shared}"
         ),
     );
-    fleet.awaits(
-        &format!("{} https://node-2:7070/health", fleet.curl()),
-        LACKS,
+    let (hung, seconds) = (std::time::Instant::now(), DEADLINE.as_secs());
+    fleet.types(&format!("timeout {seconds} mesonctl run note.star --wait"));
+    eprintln!(
+        "a run has ended {:.1?} after the mount has hung",
+        hung.elapsed()
     );
-    let leaders = "import json, sys; print('leads', 1 in [it['leader'] for it in json.load(sys.stdin)['shards']])";
+    fleet.awaits(
+        &format!("{} https://{other}:7070/health", fleet.curl()),
+        &LACKS.replace('1', &number.to_string()),
+    );
+    let leaders = format!(
+        "import json, sys; print('leads', {number} in [it['leader'] for it in json.load(sys.stdin)['shards']])"
+    );
     fleet.awaits(
         &format!("{STATUS} | python3 -c \"{leaders}\""),
         "leads False",
