@@ -340,6 +340,7 @@ pub fn for_step(
         (IMAGE, plain(spec.image.as_ref())?),
         ("MESON_RUNTIME_USED_AGAIN", plain(spec.used_again.as_ref())?),
         ("MESON_RUNTIME_UNOBSERVED", on(spec.options.unobserved)),
+        ("MESON_RUNTIME_TRIAL", on(spec.metric.is_some())),
         ("MESON_RUNTIME_DYNAMIC", on(dynamic.is_some())),
         (
             "MESON_RUNTIME_CATALOG",
