@@ -56,13 +56,13 @@ def test_branches_in_loops_keep_the_earlier_value():
                 label = same("high")
         optional = []
         for number in [1, 2]:
+            found = None
             with when(same(number) == 1):
                 found = same(number)
             optional.append(found)
         return [best, label, optional]
 
-    with pytest.warns(UserWarning, match="`found` is None if the branch is skipped"):
-        assert loops.submit().result == loops.local().result == ["second", ["low", "high"], [1, None]]
+    assert loops.submit().result == loops.local().result == ["second", ["low", "high"], [1, None]]
 
 
 def test_results_can_be_compared_in_a_parallel_branch():
@@ -121,9 +121,32 @@ def default_for_none(limit=None):
     same(100 if limit is None else limit)
 
 
+def value_of_the_pass_before():
+    for number in [1, 2]:
+        with when(same(number) == 1):
+            found = same(number)
+        same(found)
+
+
+def sum_in_for_each():
+    total = 0
+    with for_each(item=[1, 2]) as item:
+        total = add(total, item)
+
+
+def append_in_a_branch(is_fast: bool = False):
+    options = []
+    with when(is_fast):
+        options.append("--fast")
+    same(options)
+
+
 @pytest.mark.parametrize(
     ("function", "remedy"),
     [
+        (value_of_the_pass_before, "assign it before the block"),
+        (sum_in_for_each, "`total` becomes a list"),
+        (append_in_a_branch, r"write options = \[\*options"),
         (early_return, "use it after both"),
         (value_of_the_round_before, "depends on the round"),
         (fibonacci, "cannot carry `a`"),
@@ -136,29 +159,6 @@ def test_value_that_would_be_wrong_is_refused(function, remedy):
     with pytest.raises(MesonError, match=remedy) as refusal:
         workflow(function).local()
     assert "test_branches.py:" in str(refusal.value)
-
-
-def test_sum_in_for_each_gives_a_warning():
-    @workflow
-    def summed():
-        total = 0
-        with for_each(item=[1, 2]) as item:
-            total = add(total, item)
-
-    with pytest.warns(UserWarning, match="`total` becomes a list"):
-        summed.local()
-
-
-def test_item_that_a_skipped_branch_appends_gives_a_warning():
-    @workflow
-    def appended(is_fast: bool = False):
-        options = []
-        with when(is_fast):
-            options.append("--fast")
-        same(options)
-
-    with pytest.warns(UserWarning, match="also if the branch is skipped"):
-        appended.local()
 
 
 def test_variable_with_any_letters_is_carried():

@@ -137,16 +137,16 @@ def build(shape, seen, salts):
     """Adds the steps for a shape. Returns what later steps get."""
     kind, *inner = shape
     if kind == "step":
-        return mix(seen, next(salts))
+        return mix(seen, salts())
     if kind == "map":
-        return mix.partial(salt=next(salts)).map(spread(seen)["z"])
+        return mix.partial(salt=salts()).map(spread(seen)["z"])
     if kind in ("failure", "retry"):
         retries = int(kind == "retry")
         tried = shaky.with_options(retries=retries).partial(seen=seen)
         return tried.map(failures=[retries, retries + 1], max_failures=0.5)
     if kind == "cleanup":
         with sequence():
-            return mix.with_options(cleanup=True)(mix(seen, next(salts)), 1)
+            return mix.with_options(cleanup=True)(mix(seen, salts()), 1)
     if kind == "sequence":
         return build(inner[1], build(inner[0], seen, salts), salts)
     if kind == "parallel":
@@ -155,22 +155,22 @@ def build(shape, seen, salts):
                 left = build(inner[0], seen, salts)
             with sequence():
                 right = build(inner[1], seen, salts)
-        return mix({"z": left, "a": right}, next(salts))
+        return mix({"z": left, "a": right}, salts())
     if kind == "graph":
         with parallel():
             with sequence():
                 left = build(inner[0], seen, salts)
-            other = mix(seen, next(salts))
+            other = mix(seen, salts())
             with sequence():
-                right = build(inner[1], mix([left, other], next(salts)), salts)
-            alone = mix(left, next(salts))
-        return mix([right, alone], next(salts))
+                right = build(inner[1], mix([left, other], salts()), salts)
+            alone = mix(left, salts())
+        return mix([right, alone], salts())
     if kind == "when":
-        with when(mix(seen, next(salts)) > 3):
+        with when(mix(seen, salts()) > 3):
             left = build(inner[0], seen, salts)
         with otherwise():
             right = build(inner[1], seen, salts)
-        return mix([left, right], next(salts))
+        return mix([left, right], salts())
     if kind == "for_each":
         with for_each(item=spread(seen)["z"]) as item:
             return build(inner[0], item, salts)
@@ -181,7 +181,6 @@ def build(shape, seen, salts):
 
 
 @pytest.mark.usefixtures("start")
-@pytest.mark.filterwarnings("ignore:each pass of the loop gets the same item")
 def test_flows_give_the_results_of_a_local_run():
     started = []
 
@@ -189,7 +188,7 @@ def test_flows_give_the_results_of_a_local_run():
     @example(("parallel", ("retry",), ("failure",)))
     @given(flows)
     def submit(shape):
-        flow = workflow(name="generated")(lambda start=1: build(shape, mix(start, 0), count()))
+        flow = workflow(name="generated")(lambda start=1: build(shape, mix(start, 0), count().__next__))
         started.append((flow.submit(), flow.local(), shape))
 
     # The runs overlap, because each retry follows a pause.

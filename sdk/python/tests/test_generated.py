@@ -1,4 +1,4 @@
-"""A graph workflow does what plain Python does, or Meson says so before the first step.
+"""A graph workflow does what plain Python does, or Meson refuses it before the first step.
 
 The programs are the same in each run. MESON_EXAMPLES=20 tries 20 times as many.
 """
@@ -6,7 +6,6 @@ The programs are the same in each run. MESON_EXAMPLES=20 tries 20 times as many.
 import os
 import re
 import runpy
-import warnings
 from collections import Counter
 
 import pytest
@@ -35,13 +34,9 @@ def verdict(render, seed, folder, run=lambda flow: flow.local().result):
     program, file = generate(seed), folder / f"graph{seed}.py"
     expected, executions = outcome(Program.plain, program, folder / f"plain{seed}.py", lambda flow: flow())
     assert len(executions) <= MAX_CALLS
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", UserWarning)
-        result, executed = outcome(render, program, file, run)
+    result, executed = outcome(render, program, file, run)
     if isinstance(result, MesonError) and not executed:
         return "refused" if re.search(rf"{file.name}:\d+.*dynamic=True", str(result)) else f"{file}: {result}"
-    if any(it.filename == str(file) and "dynamic=True" in str(it.message) for it in caught):
-        return "warned"
     if type(result).__name__ == "Rejected" and isinstance(expected, Exception) and not executed:
         # The function itself has raised it, so no run has started.
         return "refused"
@@ -50,8 +45,8 @@ def verdict(render, seed, folder, run=lambda flow: flow.local().result):
 
 
 @pytest.mark.parametrize(("render", "share"), [(Program.decorated, 0.15), (Program.with_blocks, 0.35)])
-def test_graph_equals_python_or_refuses_or_warns(render, share, tmp_path):
+def test_graph_equals_python_or_is_refused(render, share, tmp_path):
     verdicts = Counter(verdict(render, seed, tmp_path) for seed in range(SEEDS))
     print(*verdicts.most_common(20), sep="\n")
-    assert len(verdicts.keys() - {"equal", "refused", "warned"}) == 0
+    assert len(verdicts.keys() - {"equal", "refused"}) == 0
     assert verdicts["equal"] >= share * SEEDS

@@ -1,8 +1,9 @@
-"""Python that means something else with placeholders gives the right result, a refusal or a warning.
+"""Python that means something else with placeholders gives the right result or a refusal.
 
 Each example is the body of a workflow. `# here` marks the line that the message must name.
 """
 
+import re
 import runpy
 import sys
 import textwrap
@@ -13,7 +14,8 @@ import pytest
 from meson import MesonError
 
 MODULE = """
-import argparse, contextlib, copy, functools, json, logging, os, pathlib, random, tempfile, time, typing, uuid
+import argparse, contextlib, copy, functools, itertools, json, logging, os, pathlib, random, shutil, subprocess, sys
+import tempfile, time, typing, uuid, zipfile
 from datetime import date, datetime
 import meson
 from meson import for_each, otherwise, repeat, step, when, workflow
@@ -155,6 +157,56 @@ try:
 except ImportError:
     return add(1, 1) is None, name is None, isinstance(name, list), same(1) is state
 => (False, False, False, False)
+
+log = logging.getLogger("meaning.file")
+log.addHandler(logging.FileHandler(__file__ + ".log", delay=True))
+os.makedirs(__file__ + ".out", exist_ok=True)
+with for_each(item=[1, random.choice([2])]) as item:
+    import colorsys
+    start = time.time()
+    own, numbers = random.Random(1), itertools.count(3)
+    total = add(item, add(own.choice([4]), next(numbers)))
+    same([pathlib.Path(__file__), b"x" * 500_000, open(__file__).readline()])
+    seconds = round(time.time() - start, 1)
+    log.error("recorded in %s", seconds)
+    sys.stderr.write("recorded")
+return total
+=> [8, 9]
+
+class Timer:
+    def __enter__(self):
+        self.start = time.perf_counter()
+    def __exit__(self, *error):
+        self.seconds = time.perf_counter() - self.start
+        print(self.seconds)
+try:
+    with Timer(), zipfile.ZipFile(__file__ + ".zip", "w"), contextlib.redirect_stdout(sys.stderr):
+        return same(1)
+except Exception:
+    logging.exception("failed")
+    raise
+=> 1
+
+@workflow
+def inner(item):
+    os.makedirs(__file__ + ".out", exist_ok=True)
+    return same(item)
+file = open(__file__)
+try:
+    with for_each(item=[1, 2]) as item:
+        results = inner(item)
+finally:
+    file.close()
+return results
+=> [1, 2]
+
+with contextlib.ExitStack() as stack:
+    total = 0
+    loop = stack.enter_context(repeat())
+    total = add(total, 1)
+    loop.until(total > 1)
+return same(2)
+=> 2
 """
 
 REFUSED = """
@@ -191,23 +243,23 @@ same(columns)
 => the change of `columns`
 
 with when(no):
-    SETTINGS["train"]["epochs"] = 2  # here
-same(SETTINGS["train"]["epochs"] * 2)
-=> the change of `SETTINGS`
+    SETTINGS["train"]["epochs"] = 2
+same(SETTINGS["train"]["epochs"] * 2)  # here
+=> cannot calculate
 
 args = argparse.Namespace(epochs=9)
 with when(yes):
     args.epochs = 2
 with otherwise():
-    args.epochs = 3  # here
-epochs_of(args)
-=> the change of `args`
+    args.epochs = 3
+epochs_of(args)  # here
+=> create the object in a step
 
 try:
     crash()
 except ValueError:  # here
     same(2)
-=> always fails
+=> cannot use `except`
 
 @contextlib.contextmanager
 def rented():
@@ -217,7 +269,7 @@ def rented():
         same(2)  # here
 with rented():
     crash()
-=> always fails
+=> cannot use `finally`
 
 state = State()
 with repeat() as loop:
@@ -226,10 +278,49 @@ with repeat() as loop:
 => the change of `state`
 
 bad = 0
-with repeat() as loop:  # here
-    bad += 1
+with repeat() as loop:
+    bad += 1  # here
     loop.until(bad >= 2)
+=> the change of `bad`
+
+with repeat() as loop:  # here
+    loop.until(False)
 => cannot end the loop
+
+with repeat() as loop:
+    with for_each(item=[1, 2]) as item:
+        loop.until(same(item) > 1)  # here
+=> after that loop
+
+with repeat() as loop:
+    state = loop.carry(1)
+    with when(yes):
+        loop.next(state, 2)  # here
+=> also if the branch is skipped
+
+with contextlib.suppress(ValueError):
+    with when(no):
+        raise ValueError("bad")  # here
+=> raise it in a step
+
+with open(os.devnull, "w") as file, when(no):
+    file.write("done")  # here
+=> once before the run
+
+numbers = itertools.count()
+with repeat() as loop:
+    same(next(numbers))  # here
+=> the same item
+
+with for_each(item=[1, 2]) as item:
+    label = str(uuid.uuid4())  # here
+    print(label)
+    same(label)
+=> the same random value
+
+with for_each(item=[1, 2]):
+    workflow(name="inner")(lambda: same(time.time()))()  # here
+=> the same time
 
 done = 0
 with repeat() as loop:
@@ -255,24 +346,22 @@ add(**same.search({"value": [1]}, minimize="loss", trials=1).params)  # here
 
 when(meson.scheduled_at() > same(1))  # here
 => compare in a step
-"""
 
-WARNED = """
 same(2 if no is True else 1)  # here
-=> the same answer
+=> no is True
 
 with when(no):
     same(1 if yes is True else 2)  # here
-=> the same answer
+=> yes is True
 
 same(next(it for it in [same(1)] if it is not None))  # here
-=> the same answer
+=> it is not None
 
 try:
     same(1)
 except ValueError:  # here
     same(2)
-=> `except` does not run
+=> does not run when a step fails
 
 try:
     with when(no):
@@ -313,7 +402,7 @@ with when(yes):
 
 with when(yes):
     return 1  # here
-=> leaves the block
+=> cannot leave the block
 
 with for_each(item=[1, 2]) as item:
     add(item, random.random())  # here
@@ -321,7 +410,7 @@ with for_each(item=[1, 2]) as item:
 
 with when(no):
     time.sleep(0)  # here
-=> runs once before the run
+=> once before the run
 
 found = False
 with for_each(item=same([])):
@@ -395,7 +484,7 @@ return args.epochs
 
 if sys.version_info >= (3, 10):
     REFUSED += "\nmatch yes:  # here\n    case True:\n        same(1)\n=> `match`\n"
-    WARNED += "\nmatch same([1]):  # here\n    case [first]:\n        same(first)\n=> `match`\n"
+    REFUSED += "\nmatch same([1]):  # here\n    case [first]:\n        same(first)\n=> `match`\n"
 
 
 def examples(text):
@@ -438,28 +527,74 @@ def test_wrong_result_is_refused_with_its_line(body, expected, tmp_path):
     assert expected in str(refusal.value)
 
 
-@examples(WARNED)
-def test_doubtful_result_has_a_warning_with_its_line(body, expected, tmp_path):
-    with pytest.warns(UserWarning, match=f"{expected}.*dynamic=True") as caught:
+@pytest.mark.parametrize("block", ["when(no)", "for_each(item=same([]))", "repeat()"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "shutil.rmtree(model.parent)",
+        "ignored = shutil.rmtree(model.parent, ignore_errors=True)",
+        "model.rename(model.with_name('old'))",
+        "code = subprocess.run(['rm', model]).returncode",
+        "with open(model, 'w'): pass",
+        "print('lost', file=model.open('w'))",
+        "list(map(os.remove, [model]))",
+    ],
+)
+@pytest.mark.parametrize("is_called", [False, True])
+def test_effect_in_a_block_is_refused_before_it_happens(block, line, is_called, tmp_path):
+    model = tmp_path / "models/best"
+    model.parent.mkdir()
+    model.write_text("weights")
+    body = f"model = pathlib.Path({str(model)!r})\n"
+    if is_called:
+        body += f"@workflow\ndef inner():\n    {line}  # here\nwith {block}:\n    inner()"
+    else:
+        body += f"with {block}:\n    {line}  # here"
+    with pytest.raises(MesonError, match=rf"flow.py:{marked_line(body)},.*move it into a step"):
+        load(tmp_path, body).compile()
+    assert model.read_text() == "weights"
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "try:\n    same(1)\nexcept OSError:\n    pass\nfinally:\n    os.remove(__file__)",
+        "try:\n    return same(1)\nfinally:\n    os.remove(__file__)",
+        "@contextlib.contextmanager\ndef rented():\n    try:\n        yield\n    finally:\n"
+        "        os.remove(__file__)\nwith rented():\n    same(1)",
+    ],
+)
+def test_refused_finally_does_not_run(body, tmp_path):
+    with pytest.raises(MesonError, match=r"cannot use `(except|finally)`"):
         load(tmp_path, body).local()
-    assert [it.lineno for it in caught if it.category is UserWarning] == [marked_line(body)]
+    assert (tmp_path / "flow.py").exists()
+
+
+@pytest.mark.parametrize("how", ["local", "compile"])
+def test_decorator_above_step_is_refused(how, tmp_path):
+    text = "import functools, meson\n@functools.cache\n@meson.step\ndef rate(): return 1\n"
+    (tmp_path / "flow.py").write_text(f"{text}@meson.workflow\ndef flow(): return rate()\n")
+    with pytest.raises(MesonError, match=r"above @step of rate\(\) in flow.py:2: .*put @step on top"):
+        getattr(runpy.run_path(str(tmp_path / "flow.py"))["flow"], how)()
 
 
 @examples(NEEDS_THE_VALUE)
 @pytest.mark.parametrize("condition", ["yes", "same(True)"])
-def test_item_that_python_needs_keeps_its_value(condition, body, expected, tmp_path):
+def test_item_that_python_needs_is_right_or_refused(condition, body, expected, tmp_path):
     start = "args = argparse.Namespace(epochs=9)\ndoubled = lambda: args.epochs * 2\n"
     flow = load(tmp_path, f"{start}with when({condition}):\n    SETTINGS['train']['epochs'] = args.epochs = 2\n{body}")
-    with pytest.warns(UserWarning, match="dynamic=True") as caught:
-        assert flow.local().result == eval(expected)
-    assert any("also if the branch is skipped" in str(it.message) for it in caught)
+    try:
+        result = flow.local().result
+    except MesonError as error:
+        assert re.search(r"flow.py:\d+,.*dynamic=True", str(error))
+    else:
+        assert result == eval(expected)
 
 
-def test_mesonctl_warns_if_only_a_default_skips_a_change(project):
-    body = "args = argparse.Namespace(epochs=9)\nwith when(no):\n    args.epochs = 2\nepochs_of(args)"
-    project.write({"flow.py": module(body)})
-    done = project.start("mesonctl", "check", "flow.py")
-    assert (done.returncode, done.stderr.count("also if the branch is skipped")) == (0, 1)
+def test_mesonctl_check_refuses_an_effect_before_it_happens(project):
+    project.write({"flow.py": module("with when(no):\n    shutil.rmtree('models')"), "models/best": ""})
+    assert "shutil.rmtree('models')" in project.error("mesonctl", "check", "flow.py")
+    assert (project.folder / "models/best").exists()
 
 
 def test_mesonctl_judges_by_the_parameters_of_the_run(project):
@@ -480,31 +615,40 @@ def test_mesonctl_judges_by_the_parameters_of_the_run(project):
     for params in [(), ("--param", "dry_run=true")]:
         assert "cannot use `dry_run is not True`" in project.error("mesonctl", "run", "flow.py", *params)
     project.run("mesonctl", "run", "flow.py", "--param", "dry_run=false", "--param", "rows=3", "--wait")
-    done = project.start("mesonctl", "deploy", "flow.py")
-    assert done.returncode == 0 and "has the same answer in each run" in done.stderr, done.stderr
+    assert "cannot use `dry_run is not True`" in project.error("mesonctl", "deploy", "flow.py")
 
 
-def test_deployment_warns_about_clock_and_chance(project):
-    body = "same([random.Random(1).random(), TODAY])\nsame(uuid.uuid4())\nsame(datetime.now())\nprint(time.time())"
+@pytest.mark.parametrize(
+    ("body", "remedy"),
+    [
+        ("same(str(TODAY))", "scheduled_at()"),
+        ("same(uuid.uuid4())", "run_id()"),
+        ("now = datetime.now()\nprint(now)\nsame(f'{now:%F}')", "scheduled_at()"),
+        ("start = time.time()\nsame(random.Random(1).random())\nprint(time.time() - start, TODAY)", ""),
+    ],
+)
+def test_only_a_deployment_refuses_clock_and_chance(project, body, remedy):
     main = "TODAY = date.today()\nif __name__ == '__main__':\n    flow.with_options(name='frozen').deploy()"
     project.write({"flow.py": module(body) + main})
     for command in [("python", "flow.py"), ("mesonctl", "check", "flow.py")]:
         done = project.start(*command)
-        assert (done.returncode, done.stderr.count("scheduled_at()"), done.stderr.count("run_id()")) == (0, 2, 1)
+        assert bool(done.returncode) == bool(remedy) and remedy in done.stderr, done.stderr
+    project.run("mesonctl", "run", "flow.py", "--wait")
 
 
-def test_function_without_source_is_carried_and_checked():
+def test_function_without_source_is_checked():
     def run(body):
         names = {"__name__": "typed"}
         exec(compile(module(body), "<typed>", "exec"), names)
         return names["flow"].local().result
 
     loop = "a, n = 0, 2\nwith repeat() as loop:\n    a = add(a, n + 1)\n    loop.until(a > 5)\nn = same(a)\nreturn n"
-    with pytest.warns(UserWarning, match="cannot read its source"):
-        assert run(loop) == 6
+    assert run("return add(1, 2)") == 3
+    with pytest.raises(MesonError, match="cannot read the source of flow"):
+        run(loop)
     with pytest.raises(MesonError, match="nothing is None"):
         run("same(1 if nothing is None else 2)")
-    with pytest.warns(UserWarning, match="the `try` in flow"):
+    with pytest.raises(MesonError, match="`try` in flow"):
         run("try:\n    same(1)\nfinally:\n    same(2)")
 
 

@@ -200,8 +200,9 @@ def _python_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
         names = " or ".join(f"{file}:{name}" for name in own)
         problem = f"has no workflow {wanted}" if wanted else "has several workflows" if own else "has no workflow"
         raise MesonError(f"{file} {problem}; write {names or f'@workflow above a function, or {_as_script(file)}'}")
-    with deploying():
-        compiled = compile(chosen[0], {}, None if request.get("params") is None else dict(request["params"]))
+    texts = None if request.get("params") is None else dict(request["params"])
+    with deploying(texts is None):
+        compiled = compile(chosen[0], {}, texts)
     # `submit()` sends the variables of this moment too, so both clients find the same cached results.
     return {**_fields(compiled), "variables": variables()}, compiled.bundle
 

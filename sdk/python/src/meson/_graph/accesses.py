@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from types import FrameType
 from typing import Any, NamedTuple
 
-from . import flow, frames, source
+from . import frames, source
 from .frames import MISSING, Scope
-from .placeholders import Place
+from .placeholders import Place, refusal
 from .state import Change, Snapshot
 
 # The id of an object and a key in it, or LOCAL and the name of a variable. The key is MISSING if it is unknown.
@@ -31,7 +31,6 @@ class Write(NamedTuple):
     # The names in the assigned expression.
     names: list[str]
     line: int
-    is_constant: bool
 
 
 class Accesses:
@@ -44,27 +43,20 @@ class Accesses:
         self._snapshot, self._globals, self._place = snapshot, frame.f_globals, frames.place(frame)
         self._locals = {*frame.f_code.co_varnames, *frame.f_code.co_cellvars, *frame.f_code.co_freevars}
         self._line = self._branches = 0
-        self._statements(source.body(frame), set())
         if not source.module(frame.f_code):
-            flow.recording().warn(
-                f"the blocks of {frame.f_code.co_name}() can give a wrong result, because Meson cannot read its "
-                "source; define the function in a file or a notebook",
-                frames.place(frame, frame.f_code.co_firstlineno),
+            raise refusal(
+                f"cannot follow the block{self._place}: Meson cannot read the source of {frame.f_code.co_name}(); "
+                "define the function in a file or a notebook"
             )
-
-    def reads(self, slot: Slot) -> bool:
-        """Returns whether the block names the earlier value."""
-        return any(it.slot == slot for it in self._early(slot))
+        self._statements(source.body(frame), set())
 
     def may_read(self, slot: Slot) -> bool:
-        """Returns whether the earlier value can also be read through an object around it, or by a function."""
-        return self.reads(slot) or any(self._reaches(it, slot) for it in self._early(slot))
+        """Returns whether the block can read the earlier value, also through an object around it or a function."""
+        early = [it for it in self._reads if it.assigned.isdisjoint([slot, (slot[0], MISSING)])]
+        return any(it.slot == slot or self._reaches(it, slot) for it in early)
 
     def assigns(self, slot: Slot) -> bool:
         return any(it.slot in (slot, (slot[0], MISSING)) for it in self.writes)
-
-    def sets_constant(self, slot: Slot) -> bool:
-        return {it.is_constant for it in self.writes if it.slot == slot} == {True}
 
     def place(self, slot: Slot) -> Place:
         """Returns the line that assigns the slot, or the first one that can change it."""
@@ -72,9 +64,6 @@ class Accesses:
         lines = lines or [it.line for it in self.writes if it.slot[0] == slot[0] != LOCAL]
         lines = lines or [it.line for it in self._reads if self._reaches(it, slot)]
         return Place.of(self._place.file, lines[0]) if lines else self._place
-
-    def _early(self, slot: Slot) -> list[_Read]:
-        return [it for it in self._reads if it.assigned.isdisjoint([slot, (slot[0], MISSING)])]
 
     def _reaches(self, read: _Read, slot: Slot) -> bool:
         holders = self._snapshot.reach(read.value)
@@ -144,8 +133,7 @@ class Accesses:
         elif isinstance(target, (ast.Name, ast.Attribute, ast.Subscript)):
             self._read_around(target, assigned, False)
             names = [source.ANYTHING] if self._branches else _names(value)
-            is_constant = isinstance(value, ast.Constant) and not isinstance(source.parent(target), ast.AugAssign)
-            self.writes.append(Write(self._slot(target, assigned), names, self._line, is_constant))
+            self.writes.append(Write(self._slot(target, assigned), names, self._line))
             assigned.add(self.writes[-1].slot)
 
     def _slot(self, node: ast.Name | ast.Attribute | ast.Subscript, assigned: set[Slot]) -> Slot:

@@ -3,27 +3,24 @@
 The workflow function runs both blocks, so Python would keep the last value. This module replaces it by the result of a
 step that chooses between both values. The flow contains such a step only if something uses its result.
 
-The same holds for an item or attribute that a block assigns, unless Python needs its value later. Such an item, and
-other changes of objects, like a new key, are reported.
+The same holds for an item or attribute that a block assigns. Other changes of objects, like a new key, are refused.
 """
 
 from __future__ import annotations
 
-import ast
 from functools import partial
 from types import FrameType, SimpleNamespace
 from typing import Any
 
 from .. import MesonError
 from .._shipping.returned import CONDITION, NAME, OTHERWISE
-from . import evidence, flow, frames, source
+from . import flow, frames, source
 from .accesses import Accesses, Slot, slot_of
 from .flow import Block, Call, Unclear, When
 from .frames import MISSING
 from .placeholders import Computed, Place, Placeholder, keys_of, placeholders_in, refusal, source_of
 from .programs import passing_step
 from .state import Change, Holder, Snapshot, differ, nested
-from .uses import Uses
 
 
 class Branches:
@@ -39,9 +36,6 @@ class Branches:
         self._items: dict[Slot, Change] = {}
         # The changes that take effect in each run, by the value of the condition for their block.
         self._unfollowed: dict[tuple[bool, Slot], tuple[Change, Place]] = {}
-        # The items that keep the last assigned value, each with the lines of the steps that get it.
-        self._kept: dict[Slot, set[int]] = {}
-        self._lines: dict[Slot, Place] = {}
         # The steps that choose between lists or dicts, each with their content at that time.
         self._copies: dict[Call, list[object]] = {}
         recording, variables = flow.recording(), self._snapshot.variables
@@ -49,16 +43,11 @@ class Branches:
         earlier = recording.assigned.get(self._place, {})
         self._before = {name: value for name, value in variables.items() if earlier.get(name, self) is not value}
         self._forgotten = variables.keys() - self._before.keys()
-        recording.at_end.append(self._report)
+        recording.at_end.append(self._check)
 
     def _start(self, frame: FrameType) -> None:
         # The `with` of the current block.
-        self.node = node = source.block(frame)
-        if node and isinstance(node.body[-1], (ast.Return, ast.Break, ast.Continue)) and not source.is_last(node):
-            raise refusal(
-                f"cannot leave the block{frames.place(frame)} with return, break or continue: the code after it would "
-                "never run; assign a variable in `when` and in `otherwise`, and use it after both"
-            )
+        self.node = source.block(frame)
         self._accesses = Accesses(frame, self._snapshot)
 
     def end_then(self) -> None:
@@ -74,8 +63,6 @@ class Branches:
         frames.assign(self._frame, changed)
         for change in self._items.values():
             change.holder.write(change.key, change.before)
-        while self._kept:
-            del self._unfollowed[True, self._kept.popitem()[0]]
         self._snapshot.refresh()
         self._start(frames.owner(frame))
 
@@ -90,7 +77,7 @@ class Branches:
         for change in self._snapshot.changes():
             slot = slot_of(change)
             if self._can_follow(change):
-                found[slot], self._lines[slot] = change, self._accesses.place(slot)
+                found[slot] = change
             if slot not in found or change.before is MISSING:
                 self._unfollowed[branch, slot] = change, self._accesses.place(slot)
         return found
@@ -104,7 +91,6 @@ class Branches:
 
     def _choose(self, variables: dict[str, Any], items: dict[Slot, Change]) -> None:
         """Sets the values after the block. The arguments have those for a false condition."""
-        uses = Uses(self._frame, self.node) if self._items or items else None
         # A chosen value can contain deeper objects.
         for slot, change in sorted({**self._items, **items}.items(), key=lambda it: -it[1].holder.depth):
             then, otherwise = (it[slot].after if slot in it else change.before for it in (self._items, items))
@@ -112,27 +98,12 @@ class Branches:
             if then is not MISSING and otherwise is not MISSING:
                 for branch in (True, False) if change.before is MISSING else ():
                     del self._unfollowed[branch, slot]
-                if uses and differ(then, otherwise):
-                    value = self._item_choice(change, then, otherwise, uses)
-                    if value is MISSING:
-                        value, self._kept[slot] = change.after, uses.step_lines(change)
-                        self._unfollowed[slot not in items, slot] = change, self._lines[slot]
+                if differ(then, otherwise):
+                    value = self._choice(change.holder.name, then, otherwise)
             change.holder.write(change.key, value)
             flow.recording().undo.append(partial(_undo, change, value))
         names = [name for name, value in self._then.items() if differ(value, variables.get(name, value))]
         frames.assign(self._frame, {name: self._choice(name, self._then[name], variables[name]) for name in names})
-
-    def _item_choice(self, change: Change, then: object, otherwise: object, uses: Uses) -> object:
-        """Returns MISSING if a placeholder could stop a program that is right whenever the branch runs."""
-        holder = change.holder
-        if _is_local_record(holder) or isinstance(self._when.condition, bool):
-            return self._choice(holder.name, then, otherwise)
-        loops = [it.variables for it in flow.recording().blocks if isinstance(it, (flow.ForEach, flow.Repeat))]
-        outlives_loop = any(it and it.is_older(holder.value) for it in loops)
-        if not isinstance(change.after, Placeholder) and (outlives_loop or not uses.only_pass_on(change)):
-            return MISSING
-        value = self._choice(holder.name, then, otherwise)
-        return MISSING if isinstance(value, Placeholder) and isinstance(source_of(value), Unclear) else value
 
     def _choice(self, name: str, then: object, otherwise: object) -> object:
         condition = self._when.condition
@@ -155,43 +126,27 @@ class Branches:
             pass
         return Placeholder(Unclear(name, "the branch", "call the step in each branch, or let a step choose the value"))
 
-    def _report(self) -> None:
-        if not (self._unfollowed or self._copies or self._forgotten):
-            return
-        recording, place = flow.recording(), self._when.place
-        parts, own = flow.parts_in(recording.blocks[0]), flow.parts_in(self._when)
-        later = parts[parts.index(self._when) + len(own) :]
+    def _check(self) -> None:
         for (branch, _), (change, line) in self._unfollowed.items():
             if self._when.condition is not branch:
-                self._report_change(branch, change, line, [it for it in later if isinstance(it, Call)])
+                name, problem = change.holder.name, "it takes effect also if the branch is skipped"
+                is_new_item = isinstance(change.holder.value, list) and change.before is MISSING
+                remedy = f"write {name} = [*{name}, ...]" if is_new_item else "assign a changed copy to the variable"
+                raise refusal(f"cannot follow the change of `{name}`{line}: {problem}; {remedy}")
+        if not (self._copies or self._forgotten):
+            return
+        parts, place = flow.parts_in(flow.recording().blocks[0]), self._when.place
+        later = parts[parts.index(self._when) + len(flow.parts_in(self._when)) :]
         for choice, content in self._copies.items():
             now = list(nested(choice.given))[1:]
             if choice in later and (len(now) != len(content) or any(map(differ, now, content))):
-                message = f"`{choice.variable}` has a copy of an object that changes later; change it before the block"
-                recording.warn(message, place)
+                problem = "it has a copy of an object that changes later; change that before the block"
+                raise refusal(f"cannot choose the value of `{choice.variable}`{place}: {problem}")
         used = {source_of(it) for part in later if self._forgotten for it in placeholders_in(flow.uses(part))}
         for name in sorted(self._forgotten):
             if used.intersection(map(source_of, placeholders_in(self._then.get(name)))):
-                problem = f"`{name}` is None if the branch is skipped, not the value of the pass before"
-                recording.warn(f"{problem}; assign it before the block", place)
-
-    def _report_change(self, branch: bool, change: Change, place: Place, later: list[Call]) -> None:
-        """Refuses a change if this run skips its branch, and a later step gets the object or item. Otherwise warns."""
-        name, holder = change.holder.name, change.holder.value
-        if isinstance(holder, list) and change.before is MISSING:
-            message = f"`{name}` gets its new items also if the branch is skipped; write {name} = [*{name}, ...]"
-            return flow.recording().warn(message, place)
-        problem = "takes effect also if the branch is skipped; assign a changed copy to the variable"
-        is_skipped = any(it is (not branch) for it in evidence.values_of(self._when.condition))
-        is_overwritten = differ(change.holder.read(change.key), change.after) and slot_of(change) in self._kept
-        # The result of a skipped step is None, which later steps may expect.
-        if is_skipped and not is_overwritten and not isinstance(change.after, Placeholder):
-            sure = [it for it in later if not any(isinstance(block, (When, flow.Otherwise)) for block in it.blocks)]
-            lines = {it.place.line for it in sure if it.place.file == place.file}
-            gets_item = lines.intersection(self._kept.get(slot_of(change), ()))
-            if gets_item or any(it is holder for call in sure for it in nested(call.given)):
-                raise refusal(f"cannot follow the change of `{name}`{place}: it {problem}")
-        flow.recording().warn(f"the change of `{name}` {problem}", place)
+                problem = "it would be None if the branch is skipped, not the value of the pass before"
+                raise refusal(f"cannot choose the value of `{name}`{place}: {problem}; assign it before the block")
 
 
 def _is_local_record(holder: Holder) -> bool:

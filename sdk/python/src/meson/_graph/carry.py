@@ -1,16 +1,13 @@
 """Carries the variables that the block of a `repeat` reads and then assigns, as in `state = advance(state)`.
 
 The block runs once. At its start, each variable to which it may assign a result becomes a placeholder for the value of
-the round before. The loop carries those that the steps use. Any other change happens only once, and is reported.
+the round before. The loop carries those that the steps use. Any other change would happen only once, and is refused.
 """
 
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterable
-from functools import partial
 from types import FrameType
-from typing import TYPE_CHECKING
 
 from .. import MesonError
 from . import flow, frames, source
@@ -19,9 +16,6 @@ from .flow import Call, Carried, ForEach, Repeat
 from .frames import MISSING
 from .placeholders import Placeholder, clock, placeholders_in, refusal, source_of
 from .state import Snapshot, differ, nested
-
-if TYPE_CHECKING:
-    from .flow import Part
 
 _REMEDY = "write `state = loop.carry(first)` at the start of the block, and `loop.next(state, following)` at its end"
 
@@ -49,13 +43,17 @@ class Variables:
             self._carry(self._loop, now)
         for name, before in self._before.items():
             if name not in self._candidates and differ(before, now.get(name, before)) and self._is_loaded(name):
-                self._check(name, (LOCAL, name), before, now[name], MISSING)
+                self._check(name, (LOCAL, name), before, now[name])
         for change in self._snapshot.changes():
-            self._check(change.holder.name, slot_of(change), change.before, change.after, change.holder.value)
+            self._check(change.holder.name, slot_of(change), change.before, change.after)
 
     def is_older(self, value: object) -> bool:
         """Returns whether an object has existed before the loop."""
         return bool(self._snapshot.reach(value))
+
+    def assigns(self, node: ast.AST) -> bool:
+        """Returns whether the node is a variable that the block assigns."""
+        return isinstance(node, ast.Name) and self._accesses.assigns((LOCAL, node.id))
 
     def _changing(self) -> list[str]:
         """Returns the variables that may get a placeholder. Python must be able to calculate with the others."""
@@ -114,42 +112,26 @@ class Variables:
                 if source_of(used) is carried:
                     used._source, used._keys = first._source, first._keys + used._keys
 
-    def _check(self, name: str, slot: Slot, before: object, after: object, holder: object) -> None:
-        """Reports a change that the following round or iteration would have to see."""
-        recording, place = flow.recording(), self._accesses.place(slot)
+    def _check(self, name: str, slot: Slot, before: object, after: object) -> None:
+        """Refuses a change that the following round or iteration would have to see."""
         if not (self._accesses.may_read(slot) or self._keeps(after, before)):
             may_be_empty = isinstance(self._loop, ForEach) and not self._loop.length()
-            if may_be_empty and isinstance(after, (int, float, str)) and self._is_loaded(name, self._last_line):
-                recording.warn(f"`{name}` changes also if the list is empty; compute it in a step", place)
+            if not (may_be_empty and isinstance(after, (int, float, str)) and self._is_loaded(name, self._last_line)):
+                return
+            problem = "it takes effect also if the list is empty; compute it in a step"
         elif isinstance(self._loop, Repeat):
-            recording.at_end.append(partial(self._report_lost, name, slot, before, after, holder))
+            problem = f"the next round would not see it; compute it in a step and keep it in a variable, or {_REMEDY}"
         elif self._is_from_loop(after) and before is not MISSING:
-            recording.warn(
+            problem = (
                 f"each iteration gets `{name}` from before the loop, and `{name}` becomes a list; to combine the "
-                "results, give them another name, and pass it to a step after the loop",
-                place,
+                "results, give them another name, and pass it to a step after the loop"
             )
         else:
-            recording.warn(
-                f"`{name}` changes only once, not in each iteration; assign the result of a step to a variable, which "
-                "is the list of all results after the loop",
-                place,
+            problem = (
+                "it happens only once, not in each iteration; assign the result of a step to a variable, which is the "
+                "list of all results after the loop"
             )
-
-    def _report_lost(self, name: str, slot: Slot, before: object, after: object, holder: object) -> None:
-        """Refuses the change if the recorded steps get the value. Otherwise, each round may just set the same one."""
-        recording, place, parts = flow.recording(), self._accesses.place(slot), flow.parts_in(self._loop)
-        is_wrong = self._is_from_loop(after) and any(
-            it is holder for call in flow.calls(self._loop) for it in call.given.values()
-        )
-        if self._accesses.reads(slot):
-            later = [call for call in flow.calls(recording.blocks[0]) if call.created > self._time]
-            is_counter = {type(before), type(after)} <= {int, float} and not self._accesses.sets_constant(slot)
-            is_wrong = is_wrong or _gets(parts, before) or (is_counter and _gets(later, after))
-        problem = f"the next round would not see it; compute it in a step and keep it in a variable, or {_REMEDY}"
-        if is_wrong:
-            raise refusal(f"cannot follow the change of `{name}`{place}: {problem}")
-        recording.warn(f"the loop makes the change of `{name}` only once, and {problem}", place)
+        raise refusal(f"cannot follow the change of `{name}`{self._accesses.place(slot)}: {problem}")
 
     def _is_from_loop(self, value: object) -> bool:
         found = map(source_of, placeholders_in([it for it in nested(value) if isinstance(it, Placeholder)]))
@@ -169,7 +151,3 @@ def _can_be_first(value: object) -> bool:
     except MesonError:
         return False
     return not isinstance(value, flow.Block) and not hasattr(value, "__wrapped__")
-
-
-def _gets(parts: Iterable[Part], value: object) -> bool:
-    return any(it is value for part in parts if isinstance(part, Call) for it in nested([part.given, part.arguments]))

@@ -70,7 +70,7 @@ def compile(
     uploads.select = lambda folder, named: worktree.entries(targets.home_of(workflow.__wrapped__), folder, named)
     declared, values = parameters.of(workflow, given, uploads, defaults)
     parameters.mark_optional(workflow, declared)
-    if is_deploying() and not workflow.is_dynamic:
+    if (is_deploying() or texts is not None) and not workflow.is_dynamic:
         parameters.expect(workflow, declared, texts)
     params = parameters.shortened(declared, values, uploads)
     recorded = record(workflow, declared, uploads)

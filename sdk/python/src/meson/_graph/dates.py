@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from .._values.forms import OBJECT
-from . import evidence, flow
-from .placeholders import SCHEDULED, Computed, Placeholder, expression, source_of, user_line
+from . import evidence
+from .placeholders import SCHEDULED, Computed, Placeholder, expression, refusal, source_of, user_line
 
 _LEFT, _RIGHT = (f'{{{number}}}["{OBJECT}"]' for number in (0, 1))
 _ARE_DATES = f'type({{0}}) == map && {_LEFT}.type == {_RIGHT}.type && {_LEFT}.type in ["date", "datetime"]'
@@ -33,7 +33,10 @@ def _extend(comparison: Computed, depth: int) -> None:
         return
     text = "".join(map(expression, operands))
     if depth + _COMPARISON + text.count(".") + _BRACKETS * text.count("[") > _MAX_DEPTH:
-        return flow.recording().warn(f"this condition is too deep to compare dates; {_REMEDY}", user_line())
+        if all(map(evidence.type_of, operands)):
+            raise refusal(f"cannot compare dates{user_line()}: the condition is too deep; {_REMEDY}")
+        # If they are dates, the condition fails the run.
+        return
     # The depths of the operands of && do not add up, unlike those of ? and :.
     ordered = f"true && {_LEFT}.value {comparison.sign} {_RIGHT}.value && true"
     comparison.form = f"({_ARE_DATES} ? {ordered} : {comparison.form[1:]}"

@@ -1,14 +1,11 @@
-"""What is known about a placeholder before the run. It decides between a refusal, a warning and neither."""
+"""What is known about a placeholder before the run."""
 
 from __future__ import annotations
 
-import ast
 from contextlib import suppress
 from datetime import date
-from itertools import product
 from typing import Any
 
-from .. import MesonError
 from .._runtime.functions import unwrapped
 from . import flow, returns
 from .flow import Call, Carried, LoopVariable, Parameter, Round
@@ -23,25 +20,12 @@ def values_of(value: object) -> list[Any]:
     """Returns values that it has in this run. Empty: they are unknown."""
     if not isinstance(value, Placeholder):
         return [value]
-    with suppress(LookupError, TypeError, MesonError):
-        found = _values(source_of(value))
+    source = source_of(value)
+    with suppress(LookupError, TypeError):
+        found: list[Any] = source.values if isinstance(source, (Parameter, LoopVariable)) else []
         for key in value._keys:
             found = [it[key] for it in found]
         return [] if has_placeholder(found) else found
-    return []
-
-
-def _values(source: Source) -> list[Any]:
-    if isinstance(source, (Parameter, LoopVariable)):
-        return source.values
-    if isinstance(source, Carried):
-        return values_of(source.given["first"])
-    if isinstance(source, Computed):
-        return [source.compute(*it) for it in product(*(values_of(it)[:100] for it in source.operands))]
-    if isinstance(source, Call) and source.is_plain_result():
-        found = returns.expressions(source.step.__wrapped__)
-        if found and all(isinstance(it, ast.Constant) and it.value is None for it in found):
-            return [None]
     return []
 
 

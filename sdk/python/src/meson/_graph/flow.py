@@ -210,11 +210,21 @@ class Block:
         """Returns the values that must be known before the block starts."""
         return None
 
-    def __exit__(self, *error: object) -> None:
+    def __exit__(self, *error: Any) -> None:
+        _, raised, trace = error
         _flow().pop()
-        if error[:1] != (None,) and isinstance(self, (When, Otherwise, ForEach)):
-            message = "an exception has left this block before the run, whether or not the block runs; raise it in a step"
-            recording().warn(message, self.place)
+        # The error of a wrong call of Meson already has its remedy.
+        if isinstance(raised, (Exception, SystemExit)) and not isinstance(raised, MesonError) and self.is_dependent():
+            file = trace.tb_frame.f_code.co_filename
+            if not file.startswith(PACKAGE):
+                raise refusal(
+                    f"cannot leave the block with {raised!r}{Place.of(file, trace.tb_lineno)}: it is raised before the "
+                    "run, however often the block runs; raise it in a step"
+                ) from raised
+
+    def is_dependent(self) -> bool:
+        """Returns whether the run decides how often the block runs."""
+        return isinstance(self, (When, Otherwise, ForEach, Repeat))
 
 
 class Parallel(Block):
@@ -339,7 +349,7 @@ class Repeat(Block):
                 skips = block.when.condition
                 ends = _both(not skips if isinstance(skips, bool) else ~skips, ends)
             elif isinstance(block, (Repeat, ForEach)):
-                recording().warn("until() does not count each pass of the inner loop; call it after that loop", user_line())
+                raise refusal(f"cannot call until(){user_line()}: it does not see each pass of the inner loop; call it after that loop")
         self.condition = _either(False if self.condition is None else self.condition, ends)
 
     def _inner_blocks(self) -> list[Block]:
@@ -374,8 +384,10 @@ class Repeat(Block):
         if not isinstance(source, Carried) or source not in self.carried:
             raise MesonError(f"cannot call next(){user_line()}: its first argument must be a result of loop.carry()")
         if any(isinstance(block, (When, Otherwise)) for block in self._inner_blocks()):
-            message = "next() takes effect also if the branch is skipped; assign a variable, and call next() after the block"
-            recording().warn(message, user_line())
+            raise refusal(
+                f"cannot call next(){user_line()}: it takes effect also if the branch is skipped; assign a variable, and "
+                "call next() after the block"
+            )
         source.arguments["next"] = encode(source.name, value)
         _check_known(source.arguments["next"], _flow())
 
@@ -387,8 +399,6 @@ class Repeat(Block):
     def __exit__(self, *error: object) -> None:
         if error[:1] == (None,):
             self.variables.end()
-        else:
-            recording().at_end.append(self._refuse_exception)
         super().__exit__(*error)
         if error[:1] == (None,) and not isinstance(self.condition, (Placeholder, bool)):
             raise MesonError(
@@ -396,16 +406,8 @@ class Repeat(Block):
                 "that returns True or False"
             )
         if error[:1] == (None,) and self.condition is False:
-            recording().at_end.append(self._report_endless)
-
-    def _refuse_exception(self) -> None:
-        raise refusal(f"cannot leave the loop{self.place} with an exception: it would not repeat; use loop.until(...)")
-
-    def _report_endless(self) -> None:
-        problem = "Python has computed its condition once, as False; compute it in a step, or from loop.round"
-        if self in flat(_flow()[0].parts):
+            problem = "Python has computed its condition once, as False; compute it in a step, or from loop.round"
             raise refusal(f"cannot end the loop{self.place}: {problem}")
-        recording().warn(f"the loop cannot end: {problem}", self.place)
 
 
 def _both(a: Any, b: Any) -> Any:
@@ -563,6 +565,7 @@ class Recording:
         # This workflow, and those of which it is a step.
         self.workflows: list[object] = [*(around.workflows if around else []), workflow]
         self.defaults = defaults or {}
+        self._outer_blocks: list[Block] = around.dependent_blocks() if around else []
         # Whether the calls are those of a dynamic workflow.
         self.is_dynamic = False
         # In a dynamic workflow, replaces a future or a file by a placeholder.
@@ -580,11 +583,10 @@ class Recording:
         self.at_end: list[Callable[[], None]] = []
         # Functions that take placeholders out of the objects of the user again.
         self.undo: list[Callable[[], None]] = []
-        self.warnings: dict[tuple[str, Place], None] = {}
 
-    def warn(self, message: str, place: Place) -> None:
-        """Notes that the result can differ from that of Python. `record` shows it, where the function cannot catch it."""
-        self.warnings[message, place] = None
+    def dependent_blocks(self) -> list[Block]:
+        """Returns the open branches and loops, also those around the call of this workflow."""
+        return [*self._outer_blocks, *filter(Block.is_dependent, self.blocks)]
 
     def __enter__(self) -> Block:
         self._token = _open.set(self)

@@ -33,7 +33,7 @@ RESERVED = KEYWORDS.union("bool bytes double dyn int list map meson null_type op
 
 # Numbers sources and placeholders in the order of their creation.
 clock = count()
-# The end of each refusal and warning about Python that a graph cannot express.
+# The end of each refusal of Python that a graph cannot express.
 DYNAMIC = "; or write @workflow(dynamic=True), which runs the function with real values"
 
 

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import re
-import warnings
 from typing import TYPE_CHECKING, Any
 
 from .. import MesonError
 from .._runtime import PACKAGE
 from .._runtime.functions import unwrapped
-from .._runtime.warning import warn_user
 from .._shipping.returned import NAME
-from .._shipping.targets import decorators_above
+from .._shipping.targets import refuse_decorators_above
 from .._values.uploads import Uploads
 from . import catalog, dates, evidence, flow, parameters, returns
 from .branches import Branches, add_choices
@@ -19,7 +17,7 @@ from .carry import Variables
 from .checks import arguments, clocks, used_again
 from .checks.watch import Watch
 from .flow import Recorded
-from .placeholders import DYNAMIC, Placeholder, at_line, refusal, user_line
+from .placeholders import Placeholder, at_line, refusal, user_line
 from .programs import add_step, passing_step
 from .rounds import add_round_steps
 from .search import add_search
@@ -44,13 +42,9 @@ def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads
     try:
         with recorder as root:
             result = _complete(recorder, _call(recorder, workflow.__wrapped__, [it for it, _ in declared]))
-    except MesonError:
-        recorder.warnings.clear()
-        raise
     finally:
         for undo in reversed(recorder.undo):
             undo()
-        _show_warnings(recorder)
     _follow_regions(root)
     return Recorded(workflow, declared, root, result)
 
@@ -82,20 +76,9 @@ def _complete(recorder: Recorder, value: object) -> flow.Call | None:
         arguments.check(root)
         used_again.mark(root)
         for call in flow.calls(root):
-            if not call.is_program and decorators_above(call.step):
-                warn_user(
-                    f"the decorator above @step of {call.step.__name__}() runs twice: for the call{call.place}, and "
-                    "again in the step; put @step on top"
-                )
+            if not call.is_program:
+                refuse_decorators_above(call.step)
     return result
-
-
-def _show_warnings(recorder: Recorder) -> None:
-    if flow.is_open() and flow.recording().watch:
-        flow.recording().warnings.update(recorder.warnings)
-        return
-    for message, place in recorder.warnings:
-        warnings.warn_explicit(message + DYNAMIC, UserWarning, place.file, place.line)
 
 
 def _follow_regions(root: flow.Block) -> None:

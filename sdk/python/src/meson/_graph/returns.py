@@ -22,16 +22,6 @@ def expressions(function: Any) -> list[ast.expr] | None:
     return [it.value or ast.Constant(None) for it in own]
 
 
-def raised(function: Any) -> type | None:
-    """Returns the class of the exception, if the function has no `return` and ends with `raise`."""
-    node = source.function(function.__code__) if expressions(function) == [] else None
-    if not node or not isinstance(last := node.body[-1], ast.Raise):
-        return None
-    kind = _scope(function).peek(getattr(last.exc, "func", last.exc))
-    exits = any(source.called(it).lower().endswith("exit") for it in ast.walk(node))
-    return kind if isinstance(kind, type) and issubclass(kind, Exception) and not exits else None
-
-
 def annotated(function: Any, name: str = "return") -> type | None:
     """Returns the class in the annotation of the result or of an argument, if it has a single one."""
     try:

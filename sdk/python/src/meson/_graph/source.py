@@ -1,6 +1,6 @@
 """The source of the functions that run while a workflow is recorded, as syntax trees.
 
-A function from `exec` or from the standard input has no source. Its bytecode gives a sketch: the names of each line.
+A function from `exec` or from the standard input has no source. Its bytecode gives the tests like `limit is None`.
 """
 
 from __future__ import annotations
@@ -18,8 +18,9 @@ from .._shipping import syntax
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 _COMPREHENSIONS = ("<listcomp>", "<setcomp>", "<dictcomp>", "<genexpr>")
-_PRINTING = {"print", "debug", "info", "warning"}
-# In a sketch, the name of a value that may be anything.
+_PRINTING = {"print", "debug", "info", "warning", "error", "exception", "critical"}
+_CALCULATING = (ast.BinOp, ast.FormattedValue, ast.JoinedStr, ast.Attribute)
+# The name of a value that may be anything.
 ANYTHING = "?"
 
 
@@ -92,23 +93,17 @@ def block(frame: FrameType) -> ast.With | None:
 
 
 def body(frame: FrameType) -> list[ast.stmt]:
-    """Returns the statements of the `with` that a function is entering, or their sketch. The first is for its `as`."""
+    """Returns the statements of the `with` that a function is entering. The first is for its `as`.
+
+    A block that an `ExitStack` opens can have all statements from its line on.
+    """
     found = block(frame)
     if found:
         names = [it.optional_vars for it in found.items if it.optional_vars]
         return [ast.Assign(names, ast.Name(ANYTHING, ast.Load()), lineno=found.lineno), *found.body]
-    statements: list[ast.stmt] = []
-    instructions = dis.get_instructions(frame.f_code)
-    ends = [it.argval for it in instructions if it.offset == frame.f_lasti and it.opname == "SETUP_WITH"]
-    for line, whole in _instructions(frame.f_code):
-        if group := [it for it in whole if it.offset > frame.f_lasti]:
-            # From Python 3.10, the end of a block has the line of its `with`.
-            if (statements and line <= frame.f_lineno) or any(group[0].offset >= end for end in ends):
-                break
-            targets: list[ast.expr] = [ast.Name(name, ast.Store()) for name in _names(group, "STORE")]
-            value = ast.Tuple([ast.Name(name, ast.Load()) for name in _names(group, "LOAD") or [ANYTHING]], ast.Load())
-            statements.append(ast.Assign(targets, value, lineno=line))
-    return statements
+    outers = [outer for node in on_line(frame.f_code, frame.f_lineno)[-1:] for outer, _ in around(node)]
+    stack = next((it for it in outers if isinstance(it, (ast.With, ast.FunctionDef))), None)
+    return [it for it in (stack.body if stack else ()) if (it.end_lineno or 0) >= frame.f_lineno]
 
 
 def called(node: ast.AST | None) -> str:
@@ -119,6 +114,32 @@ def called(node: ast.AST | None) -> str:
 def is_printed(node: ast.AST) -> bool:
     """Returns whether the node is a call of `print` or of a logger, or is in one."""
     return any(called(it) in _PRINTING for it in [node, *(outer for outer, _ in around(node))])
+
+
+def is_only_printed(node: ast.AST, seen: tuple[str, ...] = ()) -> bool:
+    """Returns whether a value is printed, or only goes into variables that are, like the start of a stopwatch."""
+    if is_printed(node):
+        return True
+    for outer, child in around(node):
+        if isinstance(outer, (ast.Assign, ast.AnnAssign, ast.AugAssign)):
+            return all(
+                _has_printed_reads(it, seen) for it in getattr(outer, "targets", None) or [vars(outer)["target"]]
+            )
+        is_converted = child is getattr(outer, "func", None) or called(outer) in ("round", "int", "str")
+        if not (is_converted or isinstance(outer, _CALCULATING)):
+            break
+    return False
+
+
+def _has_printed_reads(target: ast.AST, seen: tuple[str, ...]) -> bool:
+    name, scope = ast.unparse(target), [*around(target)][-1][0]
+    if isinstance(target, ast.Attribute) and isinstance(owner := parent(scope), ast.ClassDef):
+        scope = owner
+    elif not isinstance(target, ast.Name):
+        return False
+    loads = [it for it in ast.walk(scope) if type(it) is type(target) and isinstance(vars(it)["ctx"], ast.Load)]
+    reads = [it for it in loads if ast.unparse(it) == name]
+    return name in seen or (bool(reads) and all(is_only_printed(it, (*seen, name)) for it in reads))
 
 
 def reads(code: CodeType, name: str) -> bool:
@@ -151,23 +172,12 @@ def _instructions(code: CodeType) -> list[tuple[int, list[dis.Instruction]]]:
     return [(number, [it for _, it in group]) for number, group in groupby(numbered, lambda it: it[0])]
 
 
-def _names(instructions: list[dis.Instruction], wanted: str) -> list[str]:
-    """Returns the variables that the instructions LOAD or STORE."""
-    found = []
-    for instruction in instructions:
-        # Python 3.13 has instructions for two variables, like STORE_FAST_LOAD_FAST.
-        names = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
-        words = instruction.opname.split("_")
-        if {"FAST", "DEREF", "CLOSURE", "GLOBAL"}.intersection(words) and "CLEAR" not in words:
-            actions = [word for word in words if word in ("LOAD", "STORE")]
-            found += [name for action, name in zip(actions, names) if action == wanted]
-    return found
-
-
 def _identity_tests(instructions: list[dis.Instruction]) -> Iterator[ast.AST]:
     """Returns tests like `limit is None`."""
     constants = {"None": None, "True": True, "False": False}
     for first, second, third in zip(instructions, instructions[1:], [*instructions[2:], instructions[-1]]):
         if second.opname.endswith("_NONE") or (second.argrepr in constants and third.opname == "IS_OP"):
-            for name in _names([first], "LOAD")[-1:]:
+            # Python 3.13 has instructions for two variables, like STORE_FAST_LOAD_FAST.
+            name = first.argval[-1] if isinstance(first.argval, tuple) and "FAST" in first.opname else first.argval
+            if any(it in first.opname for it in ("LOAD_FAST", "LOAD_DEREF", "LOAD_GLOBAL")):
                 yield ast.Compare(ast.Name(name, ast.Load()), [ast.Is()], [ast.Constant(constants.get(second.argrepr))])

@@ -57,6 +57,17 @@ def decorators_above(step: Step[Any, Any]) -> list[Any]:
     return list(takewhile(lambda it: not is_step(it), layers))
 
 
+def refuse_decorators_above(step: Step[Any, Any]) -> None:
+    """Refuses a decorator that would run in the workflow function, where it does not wrap the work of the step."""
+    if decorators_above(step):
+        code = getattr(unwrapped(step)[-1], "__code__", None)
+        place = f" in {os.path.basename(code.co_filename)}:{code.co_firstlineno}" if code else ""
+        raise MesonError(
+            f"cannot use the decorator above @step of {step.__name__}(){place}: it would run in the workflow function; "
+            "put @step on top, or decorate another function that calls the step"
+        )
+
+
 def is_cell(file: str) -> bool:
     """Returns whether code with this name of a file comes from a notebook or a prompt."""
     cached: Any = linecache.cache.get(file, ())

@@ -1,4 +1,4 @@
-"""Warns about strings that contain the description of a placeholder instead of its value."""
+"""Refuses strings that contain the description of a placeholder instead of its value."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 
 from .. import flow
 from ..flow import Block
+from ..placeholders import refusal
 from ..state import nested
 
 # What `repr` returns for a placeholder. Debuggers need it, so it cannot refuse.
@@ -19,5 +20,6 @@ def check(root: Block) -> None:
     for part in flow.parts_in(root):
         texts = [it for it in nested(flow.uses(part)) if isinstance(it, str)]
         for found in filter(None, map(DESCRIPTION.search, texts)):
-            message = f"a string contains {found[0]} instead of the value; make the string in a step"
-            flow.recording().warn(message, part.place)
+            raise refusal(
+                f"cannot pass a string{part.place}: it has {found[0]} instead of the value; make it in a step"
+            )

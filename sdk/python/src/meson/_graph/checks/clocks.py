@@ -1,16 +1,16 @@
-"""Warns about times and random numbers that a graph reads once for many runs or rounds. Finds readings of a clock."""
+"""Refuses times and random numbers that a graph reads once for many runs or rounds. Finds readings of a clock."""
 
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from types import BuiltinFunctionType, CodeType, FrameType, MethodType
 
 from .. import flow, frames, source
 from ..frames import Scope
-from ..placeholders import Place
+from ..placeholders import Place, refusal
 
 _TIME = "time; use meson.scheduled_at(), or read the clock in a step"
 _RANDOM = "random value; use meson.run_id(), or draw it in a step"
@@ -24,9 +24,9 @@ _is_deploying = ContextVar("meson_deploying", default=False)
 
 
 @contextmanager
-def deploying() -> Iterator[None]:
+def deploying(is_on: bool = True) -> Iterator[None]:
     """States that the definitions from this block may serve many runs."""
-    token = _is_deploying.set(True)
+    token = _is_deploying.set(is_on)
     try:
         yield
     finally:
@@ -38,16 +38,25 @@ def is_deploying() -> bool:
 
 
 def check_line(frame: FrameType, nodes: list[ast.AST]) -> None:
-    recording, scope = flow.recording(), Scope.of(frame)
-    is_in_loop = any(isinstance(it, (flow.Repeat, flow.ForEach)) for it in recording.blocks)
-    for node in nodes if is_in_loop else ():
-        if isinstance(node, ast.Call) and not source.is_printed(node):
+    loops = [it for it in flow.recording().dependent_blocks() if isinstance(it, (flow.Repeat, flow.ForEach))]
+    if not (loops or _is_deploying.get()):
+        return
+    code, scope, used = frame.f_code, Scope.of(frame), [it for it in nodes if isinstance(it, (ast.Call, ast.Name))]
+    for node in used if loops else ():
+        if isinstance(node, ast.Call):
             takes_item = scope.peek(node.func) is next and any(isinstance(it, ast.Name) for it in node.args[:1])
-            if kind := "item; loop over a list" if takes_item else _kind(node, scope, True):
-                recording.warn(f"each pass of the loop gets the same {kind}", frames.place(frame))
+            kind = "item; loop over a list" if takes_item else _kind(node, scope, True)
+            # Each pass of Python would also start a generator or an iterator of the block again.
+            holder = node.args[0] if takes_item else getattr(node.func, "value", node)
+            is_new = loops[-1].variables is not None and loops[-1].variables.assigns(holder)
+            if kind and not is_new and not source.is_only_printed(node):
+                raise _refusal(node, code, f"each pass of the loop would get the same {kind}")
     if _is_deploying.get():
-        used = [it for it in nodes if not source.is_printed(it)]
-        _check_deployed(used, scope, frame.f_code, set(frame.f_locals))
+        _check_deployed(used, scope, code, {*code.co_varnames, *code.co_cellvars, *code.co_freevars})
+
+
+def _refusal(call: ast.Call, code: CodeType, problem: str) -> Exception:
+    return refusal(f"cannot call {source.called(call)}(){Place.of(code.co_filename, call.lineno)}: {problem}")
 
 
 def check_defaults(code: CodeType, names: dict[str, object]) -> None:
@@ -57,15 +66,14 @@ def check_defaults(code: CodeType, names: dict[str, object]) -> None:
         _check_deployed(list(ast.walk(node.args)), Scope(names), code, set())
 
 
-def _check_deployed(nodes: list[ast.AST], scope: Scope, code: CodeType, seen: set[str]) -> None:
+def _check_deployed(nodes: Iterable[ast.AST], scope: Scope, code: CodeType, seen: set[str]) -> None:
     """Checks expressions, and those of the constants of the module that they name."""
     for node in nodes:
-        if isinstance(node, ast.Call) and _kind(node, scope, True):
+        if isinstance(node, ast.Call) and _kind(node, scope, True) and not source.is_only_printed(node):
             has_seed = any(source.called(it) == "seed" for line in source.lines(code).values() for it in line)
             if kind := _kind(node, scope, not has_seed and not _has_own_generator(node, scope)):
-                place = Place.of(code.co_filename, node.lineno)
-                flow.recording().warn(f"all runs of a deployed workflow get the same {kind}", place)
-        elif isinstance(node, ast.Name) and node.id not in seen:
+                raise _refusal(node, code, f"all runs of a deployed workflow would get the same {kind}")
+        elif isinstance(node, ast.Name) and node.id not in seen and not source.is_only_printed(node):
             seen.add(node.id)
             for statement in source.module(code):
                 targets = getattr(statement, "targets", [getattr(statement, "target", None)])

@@ -1,4 +1,4 @@
-"""Checks the questions that Python answers without asking the placeholder: `is`, `isinstance`, `type` and `match`."""
+"""Refuses the questions that Python answers without asking the placeholder: `is`, `isinstance`, `type` and `match`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def is_question(node: ast.AST) -> bool:
 
 
 def check(node: Any, scope: Scope, place: Place) -> Placeholder | None:
-    """Reports a question about a placeholder. For `when(model is None)`, it returns the condition instead."""
+    """Refuses a question about a placeholder. For `when(model is None)`, it returns the condition instead."""
     if isinstance(node, ast.Compare):
         return _identity(node, scope, place)
     if isinstance(node, ast.Call):
@@ -40,7 +40,7 @@ def check(node: Any, scope: Scope, place: Place) -> Placeholder | None:
     test = (lambda value: any(value is it for it in constants)) if kinds == {"MatchSingleton"} else None
     for value in nested(scope.peek(node.subject)) if kinds else ():
         if isinstance(value, Placeholder):
-            _report("match", value, test, place)
+            _require_right("match", value, test, place)
     return None
 
 
@@ -58,7 +58,7 @@ def _identity(node: ast.Compare, scope: Scope, place: Place) -> Placeholder | No
             return condition
         if other is not None or evidence.type_of(value) is None or any(it is None for it in evidence.values_of(value)):
             remedy = "" if isinstance(other, Enum) else f"write `with when({ast.unparse(left)} == {other}):`, or "
-            _report(ast.unparse(node), value, _is(other), place, remedy)
+            _require_right(ast.unparse(node), value, _is(other), place, remedy)
     return None
 
 
@@ -73,23 +73,20 @@ def _call(node: ast.Call, scope: Scope, place: Place) -> None:
     value, others, outer = arguments[0], arguments[1:], source.parent(node)
     if function is type:
         kind = scope.peek(outer.comparators[0]) if isinstance(outer, ast.Compare) else None
-        _report(ast.unparse(node), value, (lambda it: type(it) is kind) if isinstance(kind, type) else None, place)
+        _require_right(
+            ast.unparse(node), value, (lambda it: type(it) is kind) if isinstance(kind, type) else None, place
+        )
     elif function in (isinstance, callable, hasattr) and not any(map(is_of_meson, others)):
-        _report(ast.unparse(node), value, lambda it: function(it, *others), place)
+        _require_right(ast.unparse(node), value, lambda it: function(it, *others), place)
 
 
-def _report(question: str, value: Placeholder, test: Test | None, place: Place, remedy: str = "") -> None:
-    """Refuses the question if its answer is wrong in this run. Warns if it can be wrong."""
-    is_wrong = is_right = False
+def _require_right(question: str, value: Placeholder, test: Test | None, place: Place, remedy: str = "") -> None:
+    """Refuses the question, unless its answer is right for each value that a run can have."""
+    is_complete = evidence.is_complete(value)
+    values = evidence.values_of(value) if is_complete else _EXAMPLES.get(evidence.type_of(value), [])
     # The test fails if `Scope` has not found its class.
     with suppress(TypeError):
-        if test:
-            answer, examples = test(value), _EXAMPLES.get(evidence.type_of(value), [])
-            is_wrong = any(test(it) != answer for it in evidence.values_of(value))
-            is_right = evidence.is_complete(value) or {test(it) for it in examples} == {answer}
+        if test and {test(it) for it in values} == {test(value)}:
+            return
     problem = f"{value._describe()} is only known while the workflow runs; {remedy}decide in a step"
-    recording = flow.recording()
-    if is_wrong and not any(isinstance(it, (flow.When, flow.Otherwise)) for it in recording.blocks):
-        raise refusal(f"cannot use `{question}`{place}: {problem}")
-    if is_wrong or not is_right:
-        recording.warn(f"`{question}` has the same answer in each run, because {problem}", place)
+    raise refusal(f"cannot use `{question}`{place}: {problem}")

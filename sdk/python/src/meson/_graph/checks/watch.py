@@ -10,9 +10,9 @@ import os
 import re
 import sys
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from types import CodeType, FrameType
-from typing import Any
+from typing import Any, NoReturn
 
 from ... import MesonError
 from ..._runtime import PACKAGE
@@ -54,6 +54,9 @@ class Watch:
         # The line at which the function has returned.
         self.last_line: Place | None = None
         self._refusal: BaseException | None = None
+        # An exception would run the `finally` blocks, so a refusal of `try` waits for one of their lines, or the end.
+        self._waiting: BaseException | None = None
+        self._forbidden: set[tuple[str, int]] = set()
         self._root: FrameType | None = None
         self._other: Any = None
         self._hook = self._on_call
@@ -65,7 +68,7 @@ class Watch:
         self._conditions: dict[FrameType, tuple[Placeholder, range]] = {}
         # The functions that return from a branch, with its steps.
         self._returning: dict[FrameType, tuple[flow.Block, Place]] = {}
-        self._steps: list[flow.Call] = []
+        self._steps = 0
         # For the id of each open context manager: the number of steps before it, and its line.
         self._managers: dict[int, tuple[int, Place]] = {}
 
@@ -78,30 +81,46 @@ class Watch:
         try:
             value = function(**arguments)
         except BaseException:
-            if self._refusal is None:
+            if not (self._refusal or self._waiting):
                 raise
         finally:
             self._root = None
             # After `breakpoint()`, the debugger keeps its hook.
             if sys.gettrace() in (self._hook, None):
                 sys.settrace(before if isinstance(outer, Watch) else self._other)
-        if self._refusal:
-            raise self._refusal
+        if first := self._refusal or self._waiting:
+            raise first
         return value
+
+    def stop(self, error: BaseException) -> NoReturn:
+        """Ends the function with a refusal, which no library can catch."""
+        self._refusal = self._refusal or error
+        raise _Stop
+
+    def stack(self, frame: FrameType | None) -> list[FrameType]:
+        """Returns the calls from a frame up to the workflow function. Empty: that is not running."""
+        found = []
+        while frame and frame is not self._root:
+            found.append(frame)
+            frame = frame.f_back
+        return found if frame else []
+
+    def _refuse_later(self, problems: Iterable[handlers.Problem]) -> None:
+        for error, lines in problems:
+            self._waiting = self._waiting or error
+            self._forbidden |= lines
 
     def condition(self, value: object, frame: FrameType) -> object:
         """Returns the condition for `model is None`, which Python has answered for the placeholder."""
         return self._conditions.pop(frame)[0] if isinstance(value, bool) and frame in self._conditions else value
 
     def note_step(self, call: flow.Call) -> None:
-        self._steps.append(call)
+        self._steps += 1
         used_again.note_constants(call, lambda: Position(unwrapped(self._recording.workflows[-1])[-1].__code__))
-        frame: FrameType | None = sys._getframe(1)
-        while self._root and frame and frame is not self._root:
+        for frame in self.stack(sys._getframe(1)):
             if self._is_of_user.get(frame.f_code.co_filename) and not (line := self._line(frame)).has_added_step:
                 line.has_added_step = True
-                handlers.check_try(frame, [call])
-            frame = frame.f_back
+                self._refuse_later(handlers.of_try(frame))
 
     def _on_call(self, frame: FrameType, event: str, argument: object) -> Any:
         other = self._other and self._pass_on(self._other, frame, event, argument)
@@ -128,7 +147,7 @@ class Watch:
                 elif event == "line" and is_of_user:
                     self._on_line(frame)
                 elif event == "exception" and is_of_user:
-                    self._refusal = _as_refusal(frame, argument[1], argument[2])
+                    self._refusal = self._refusal or _as_refusal(frame, argument[1], argument[2])
             except MesonError as error:
                 self._refusal = error.with_traceback(None)
             if self._refusal:
@@ -152,12 +171,14 @@ class Watch:
     def _on_line(self, frame: FrameType) -> None:
         line, blocks = self._line(frame), self._recording.blocks
         line.visits += 1
-        if line.block is not blocks[-1]:
+        if self._waiting and (line.place.file, line.place.line) in self._forbidden:
+            self.stop(self._waiting)
+        # Python visits the line of a `with` again at the end of its block.
+        if line.block is not blocks[-1] and (line.block is None or line.place != blocks[-1].place):
             line.block = blocks[-1]
             clocks.check_line(frame, line.nodes)
             effects.check_line(frame, line.nodes)
         self._asking.pop(frame, None)
-        # Python visits the line of a `with` again at the end of its block.
         if frame in self._conditions and frame.f_lineno not in self._conditions[frame][1]:
             del self._conditions[frame]
         if line.questions and line.visits <= _MAX_VISITS:
@@ -181,18 +202,10 @@ class Watch:
             if isinstance(outer, (ast.For, ast.While)) and not isinstance(jump, ast.Return):
                 return
             if outer in branches:
-                if source.is_last(outer):
-                    self._returning[frame] = branches[outer], place
-                else:
-                    self._warn_about_jump(place)
+                if not source.is_last(outer):
+                    raise _wrong_jump(place)
+                self._returning[frame] = branches[outer], place
                 return
-
-    def _warn_about_jump(self, place: Place) -> None:
-        self._recording.warn(
-            "the function leaves the block here also if the branch is skipped; assign a variable in `when` and in "
-            "`otherwise`, and use it after both",
-            place,
-        )
 
     def _on_return(self, frame: FrameType, value: object) -> None:
         if frame in self._asking and frame.f_code.co_name == "<genexpr>":
@@ -206,7 +219,7 @@ class Watch:
             # The result of a skipped step is None, as that of a function without `return`.
             own = [call for part in branch.parts for call in flow.calls(part)]
             if value is not None and not (isinstance(value, Placeholder) and source_of(value) in own):
-                self._warn_about_jump(place)
+                raise _wrong_jump(place)
         # Python 3.9 ends a block while its last line is still the current one.
         if frame.f_back and frame.f_back in self._asking and frame.f_code.co_name != "__exit__":
             self._asking[frame.f_back][1].note_result(frame, value)
@@ -217,11 +230,20 @@ class Watch:
         if frame.f_code.co_name == "__enter__":
             owner = frames.owner(frame)
             if self._is_of_user.get(owner.f_code.co_filename):
-                self._managers[id(manager)] = len(self._steps), frames.place(owner)
+                if isinstance(manager, flow.Block) and manager.is_dependent():
+                    effects.listen()
+                self._managers[id(manager)] = self._steps, frames.place(owner)
         elif id(manager) in self._managers:
             steps, place = self._managers.pop(id(manager))
-            if steps < len(self._steps):
-                handlers.check_manager(manager, frame, place, self._steps[steps:])
+            if steps < self._steps:
+                self._refuse_later(handlers.of_manager(manager, frame, place))
+
+
+def _wrong_jump(place: Place) -> MesonError:
+    return refusal(
+        f"cannot leave the block{place}: the function would do so also if the branch is skipped; assign a variable in "
+        "`when` and in `otherwise`, and use it after both"
+    )
 
 
 def _as_refusal(frame: FrameType, error: BaseException, trace: Any) -> BaseException | None:
