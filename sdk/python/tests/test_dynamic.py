@@ -240,7 +240,7 @@ def test_after_orders_calls_without_data(result, tmp_path, monkeypatch):
     assert (result(text), noted(tmp_path)) == (None, ["first", "second"])
 
 
-def test_local_warns_about_a_lost_change_of_a_folder(tmp_path):
+def test_local_fails_for_a_lost_change_of_a_folder(tmp_path):
     text = """
         @step
         def add_file(folder):
@@ -250,7 +250,7 @@ def test_local_warns_about_a_lost_change_of_a_folder(tmp_path):
         def flow():
             add_file(Path(FOLDER))
     """
-    with pytest.warns(UserWarning, match="changes its argument `folder`"):
+    with pytest.raises(meson.MesonError, match="changes its argument `folder`"):
         load(tmp_path, text).local()
 
 

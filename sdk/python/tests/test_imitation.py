@@ -131,7 +131,7 @@ def test_comparison_of_two_files_gives_a_warning():
         local(lambda: echo(Path(__file__)) == echo(Path(__file__)))
 
 
-def test_lost_change_of_an_argument_gives_a_warning():
+def test_lost_change_of_an_argument_fails_the_step():
     import numpy
     import pandas
 
@@ -147,6 +147,6 @@ def test_lost_change_of_an_argument_gives_a_warning():
         (numpy.array([2, 1, numpy.nan]), lambda it: it.sort()),
         (pandas.DataFrame({"a": [1, None]}), lambda it: it.insert(0, "b", 2)),
     ]:
-        with pytest.warns(UserWarning, match="changes its argument `data` and does not return it"):
+        with pytest.raises(meson.MesonError, match="changes its argument `data` and does not return it"):
             run(value, change)
         run(value, print)

@@ -1,4 +1,4 @@
-"""A run has a warning if its result differs from that of plain Python, and otherwise none."""
+"""A run fails or has a warning if its result differs from that of plain Python, and otherwise has neither."""
 
 import asyncio
 import re
@@ -129,16 +129,23 @@ _DYNAMIC = [
     "values = []; await asyncio.gather(add_later(values), add_later([])); return values",
     "async def one(it):\n    await add_later(it)\nvalues = []; await asyncio.gather(one(values)); return values",
 ]
+FAILED = object()
+# The steps of these only change scratch data, and the workflow uses their results.
+_HINTED = ("return [add(values) for", "generator=")
 # Plain Python for the blocks of a graph.
 _PLAIN = {"with when": "if ", "with otherwise()": "else"}
 
 
 def outcome(workflow: Any, how: str) -> tuple[object, list[str]]:
-    """Returns the result and the warnings of a run."""
+    """Returns the result and the warnings of a run. After a lost change, it returns `FAILED` and the error."""
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("ignore")
         warnings.simplefilter("always", UserWarning)
-        result = getattr(workflow, how)().result
+        try:
+            result = getattr(workflow, how)().result
+        except meson.MesonError as error:
+            assert "the change is lost" in str(error)
+            return FAILED, [str(error)]
     return result, [str(it.message) for it in caught]
 
 
@@ -176,6 +183,8 @@ def test_change_is_reported_only_if_the_result_differs(tmp_path: Path, how: str,
     result, found = outcome(flow_with(tmp_path, body, f"@workflow(dynamic={is_dynamic})"), how)
     is_same = result == expected or (isinstance(expected, tuple) and result == list(expected))
     assert {"the change is lost" in it for it in found} == (set() if is_same else {True}), (result, expected, found)
+    fails = "model" in body if is_dynamic else not any(it in body for it in _HINTED)
+    assert (result is FAILED) == (fails and not is_same)
 
 
 @pytest.mark.parametrize(

@@ -71,12 +71,20 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
         raise _wrong(function, str(error)) from None
     if before_call:
         before_call()
-    # The iterations of a loop in a graph do the same.
-    is_watched = function.is_exact or not os.environ.get("MESON_ITERATION", "").strip("0-")
-    lost_changes = function.watch(arguments if is_watched else {}, positional, named, os.environ.get(USED_AGAIN, ""))
+    used_again = os.environ.get(USED_AGAIN, "")
+    # The iterations of a loop in a graph get the same generators and hints, so the first one is enough for these.
+    is_first = function.is_exact or not os.environ.get("MESON_ITERATION", "").strip("0-")
+    if not is_first and not any(name and kind != "streams" for name, _, kind, _ in json.loads(used_again or "[]")):
+        used_again = ""
+    lost_changes = function.watch(arguments, positional, named, used_again)
     result = function.call(positional, named, os.environ.get("MESON_START") == "warm")
-    if warning := lost_changes(result):
-        _warn(warning)
+    try:
+        if (warning := lost_changes(result)) and is_first:
+            _warn(warning)
+    except MesonError as error:
+        from .rescue import rescue
+
+        raise MesonError(f"{error}{rescue(vars(error)['work'])}") from None
     # Only the first task of a gang has outputs.
     declared = [*values.outputs, *values.artifacts] if os.environ.get("MESON_GANG_RANK", "0") == "0" else []
     try:

@@ -127,6 +127,7 @@ class Call(Source):
         # The parts of arguments that the workflow uses after this step, and its own reads. See `checks.used_again`.
         self.used_again: dict[tuple[str, tuple[Any, ...], str], str] = {}
         self.later_reads: list[tuple[str, tuple[Any, ...], int]] = []
+        self.is_result_used = True
         self._loops = _loops()
         # The blocks around it.
         self.blocks = list(_flow())

@@ -146,7 +146,7 @@ class Function:
     ) -> Callable[[object], str]:
         """Returns a function that takes the result of the call, and returns a warning about its changed arguments.
 
-        `used_again` is the value of `USED_AGAIN`.
+        That function raises `LostChangeError` if the step must fail. `used_again` is the value of `USED_AGAIN`.
         """
         if not used_again or not {list, dict} & set(map(type, given.values())):
             return lambda _: ""
@@ -154,7 +154,8 @@ class Function:
 
         arguments = {**dict(zip(self.arguments[: self._positional], positional)), **named}
         arguments.update(zip(self.stars, [positional[self._positional :], named]))
-        return watch_arguments(self.name, self.code, given, arguments, used_again)
+        check = watch_arguments(self.name, self.code, given, arguments, used_again)
+        return lambda result: check(result, self._returns_value and result is None and not self.is_exact)
 
     def outputs(self, result: Any, declared: list[str], is_written: Callable[[str], bool]) -> dict[str, object]:
         """Returns the outputs in a result. `is_written` tells whether the function has written one itself."""

@@ -11,7 +11,8 @@ import sys
 from itertools import islice
 from types import CodeType, ModuleType
 
-from .._values.forms import is_a, is_file
+from .. import MesonError
+from .._values.forms import is_a, is_file, is_place
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -24,7 +25,15 @@ _MAX_OBJECTS = 2_000
 _MAX_ITEMS, _FEW_ITEMS = 100_000, 61
 # For some later uses, only these changes count: those of files, or those of iterators and random generators.
 FILES, STREAMS = "files", "streams"
+# The kind of the entry without an argument. Definitions from release 0.6 lack it, and their steps only warn.
+RESULT_USED, RESULT_IGNORED = "result used", "result ignored"
 _ABSENT = object()
+
+
+class LostChangeError(MesonError):
+    """A change that fails its step. `work` has the changed arguments and the result."""
+
+    work: dict[str, object]
 
 
 class Snapshot:
@@ -33,17 +42,18 @@ class Snapshot:
     def __init__(self, value: object, copies: bool = False, items: int = _MAX_ITEMS) -> None:
         self._items = items
         # Each object, a function for its state, and that state.
-        self._objects: dict[int, tuple[object, Callable[[], object], object]] = {}
+        self._objects: dict[int, tuple[object, Callable[[], Any], object]] = {}
         queue = [value]
         for it in queue:
-            if type(it) in _PLAIN or id(it) in self._objects or (hasattr(type(it), "__fspath__") and not copies):
+            is_shared = hasattr(type(it), "__fspath__") and (not copies or is_place(it))
+            if type(it) in _PLAIN or id(it) in self._objects or is_shared:
                 continue
             try:
                 read, inner = self._reader(it)
                 self._objects[id(it)] = it, read, read()
                 queue += islice((part for part in inner if type(part) not in _PLAIN), _MAX_OBJECTS - len(queue))
             except Exception:
-                # The classes of the user can raise anything, and a warning must not fail the step.
+                # The classes of the user can raise anything, and a check must not fail the step for that.
                 continue
 
     def changed(self) -> list[object]:
@@ -57,10 +67,21 @@ class Snapshot:
 
     def has(self, value: object) -> bool:
         """Returns whether the value is in it. A folder also counts if a file of it is."""
-        paths = [os.fspath(it) for it, _, _ in self._objects.values() if isinstance(it, os.PathLike)]
         return id(value) in self._objects or (
-            isinstance(value, os.PathLike) and any(it.startswith(os.fspath(value)) for it in paths)
+            isinstance(value, os.PathLike) and any(it.startswith(os.fspath(value)) for it in self.paths())
         )
+
+    def may_be_cache(self, value: object) -> bool:
+        """Returns whether the object of an installed library has only got new attributes, as an image in `save`."""
+        _, read, before = self._objects.get(id(value), (None, dict, None))
+        return isinstance(before, dict) and "-packages" in _file(type(value)) and before.items() <= read().items()
+
+    def paths(self) -> list[str]:
+        return [os.fspath(it) for it, _, _ in self._objects.values() if isinstance(it, os.PathLike)]
+
+    def learned(self) -> list[object]:
+        """Returns the present weights and fitted attributes of its objects."""
+        return [part for it, _, _ in self._objects.values() for part in _learned(it)]
 
     def _stride(self, size: int) -> int:
         """Returns the distance between the compared items. All objects together have a limit."""
@@ -89,13 +110,20 @@ class Snapshot:
             stride = self._stride(len(it) * (it.shape[1:] or [1])[0])
             sample = it.iloc[::stride].copy() if is_a(it, "pandas.core.generic", "NDFrame") else it[::stride].clone()
             return lambda: (it.shape, sample.equals(getattr(it, "iloc", it)[::stride])), ()
+        if type(it).__module__.startswith("scipy.sparse") and it.format in ("csr", "csc", "coo"):
+            # Reading can sort the items in place, and this sum does not depend on their order.
+            return lambda: (it.shape, int(it.data.view(f"u{min(it.data.itemsize, 8)}").sum())), ()
         if hasattr(type(it), "__length_hint__"):
             return it.__length_hint__, ()
         if is_a(it, "random", "Random"):
             return it.getstate, ()
         if is_a(it, "numpy.random", "Generator") or is_a(it, "numpy.random", "RandomState"):
             return lambda: repr(it.bit_generator.state if hasattr(it, "bit_generator") else it.get_state()), ()
-        if isinstance(it, (type, ModuleType)) or is_a(it, "logging", "Logger"):
+        if (
+            isinstance(it, (type, ModuleType))
+            or is_a(it, "logging", "Logger")
+            or is_a(it, "matplotlib.artist", "Artist")
+        ):
             return tuple, ()
         return _attributes(it)
 
@@ -108,8 +136,7 @@ def _marks(items: list[object]) -> list[object]:
 def _attributes(value: object) -> tuple[Callable[[], object], Iterable[object]]:
     kind = type(value)
     slots = [name for name in getattr(kind, "__slots__", ()) if not name.startswith("__")]
-    file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
-    is_own = "-packages" not in file and not file.startswith(os.path.dirname(os.__file__))
+    is_own = _is_own(kind)
 
     def every() -> dict[str, object]:
         fields = {
@@ -123,9 +150,38 @@ def _attributes(value: object) -> tuple[Callable[[], object], Iterable[object]]:
     private = {name for name, it in every().items() if is_own and it is not None and not (type(it) is dict and not it)}
 
     def fields() -> dict[str, object]:
-        return {name: it for name, it in every().items() if name[0] != "_" or name in private}
+        found = {name: it for name, it in every().items() if name[0] != "_" or name in private}
+        # `eval()` and `train()` of a model only switch its mode.
+        return {name: it for name, it in found.items() if name != "training" or type(it) is not bool}
 
     return lambda: dict(zip(found := fields(), _marks([*found.values()]))), fields().values()
+
+
+def _file(kind: type) -> str:
+    return getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
+
+
+def _is_own(kind: type) -> bool:
+    return "-packages" not in _file(kind) and not _file(kind).startswith(os.path.dirname(os.__file__))
+
+
+def _learned(value: Any) -> list[object]:
+    """Returns the parameters of PyTorch, `weights`, names like `coef_`, and the state of an own class with `fit`."""
+    if is_a(value, "torch.nn", "Module"):
+        return [*value.parameters()]
+    if isinstance(value, dict):
+        return [dict.get(value, "weights")]
+    if isinstance(value, (type, ModuleType)):
+        return []
+    is_model = hasattr(type(value), "fit") and _is_own(type(value))
+    fields = [(name, it) for name, it in getattr(value, "__dict__", {}).items() if name[0] != "_"]
+    return [
+        it
+        for name, it in fields
+        if name.endswith("_")
+        or name in ("weight", "weights")
+        or (is_model and name != "training" and not _is_stream(it))
+    ]
 
 
 def _files(path: str) -> list[tuple[str, int, int]]:
@@ -159,32 +215,65 @@ def _is_stream(value: object) -> bool:
     return hasattr(type(value), "__next__") or any(is_a(value, *it) for it in kinds)
 
 
+class _Watched:
+    """A part of an argument that the workflow uses again."""
+
+    def __init__(self, arguments: dict[str, object], entry: list[Any], copies: bool) -> None:
+        self._arguments = arguments
+        self.name, self._path, self.kind, self.user = entry
+        self._part = _part(arguments.get(self.name), self._path)
+        self.snapshot = Snapshot(self._part, copies)
+        self._learned = [] if self.kind else self._now_learned()
+        self._weights = Snapshot([*self._learned])
+
+    def changed(self) -> list[object]:
+        found = self.snapshot.changed()
+        if self.kind:
+            return [it for it in found if (isinstance(it, os.PathLike) if self.kind == FILES else _is_stream(it))]
+        is_replaced = _marks([_part(self._arguments.get(self.name), self._path)]) != _marks([self._part])
+        return [self._arguments[self.name]] if is_replaced else found
+
+    def has_learned(self) -> bool:
+        return not self.kind and (_marks(self._now_learned()) != _marks(self._learned) or bool(self._weights.changed()))
+
+    def _now_learned(self) -> list[object]:
+        whole = self._arguments.get(self.name)
+        # The workflow may read only `model.coef_`, which its first training creates.
+        is_named = [self.name, *self._path][-1] == "weights" or any(str(it).endswith("_") for it in self._path)
+        return [*([_part(whole, self._path)] if is_named else []), *self.snapshot.learned()]
+
+
 def watch_arguments(
     function: str, code: CodeType | None, given: dict[str, Any], arguments: dict[str, object], used_again: str
-) -> Callable[[object], str]:
+) -> Callable[[object, bool], str]:
     """See `Function.watch`. `given` has the JSON of the arguments."""
-    watched = []
-    for name, path, kind, user in json.loads(used_again):
-        part = _part(arguments.get(name), path)
-        watched.append((name, path, kind, user, part, Snapshot(part, _has_file(given.get(name, given)))))
+    entries = json.loads(used_again)
+    use = next((kind for name, _, kind, _ in entries if not name), "")
+    watched = [_Watched(arguments, it, _has_file(given.get(it[0], given))) for it in entries if it[0]]
 
-    def warning(result: object) -> str:
-        for name, path, kind, user, part, snapshot in watched:
-            changed, now = snapshot.changed(), _part(arguments.get(name), path)
-            if kind:
-                changed = [it for it in changed if (isinstance(it, os.PathLike) if kind == FILES else _is_stream(it))]
-            elif _marks([now]) != _marks([part]):
-                changed = [arguments[name]]
+    def check(result: object, is_nothing: bool) -> str:
+        hints: list[str] = []
+        errors: dict[str, str] = {}
+        for it in watched:
+            changed = it.changed()
             is_returned = bool(changed) and all(map(Snapshot(result, True).has, changed[:8]))
-            if changed and not (is_returned and kind == FILES):
-                place = f" in {os.path.basename(code.co_filename)}:{code.co_firstlineno}" if code else ""
-                change = f"changes its argument `{name}`{'' if is_returned else ' and does not return it'}"
-                use = f", but {user} uses the value again" if user else ""
-                remedy = "pass its result on" if is_returned else "return the value and pass that on"
-                return (
-                    f"{function}(){place} {change}{use}; a step has its own copy, so the change is lost; {remedy}, or "
-                    "change a copy"
-                )
-        return ""
+            if not changed or (is_returned and it.kind == FILES):
+                continue
+            place = f" in {os.path.basename(code.co_filename)}:{code.co_firstlineno}" if code else ""
+            change = f"changes its argument `{it.name}`{'' if is_returned else ' and does not return it'}"
+            user = f", but {it.user} uses the value again" if it.user else ""
+            remedy = "pass its result on" if is_returned else "return the value and pass that on"
+            remedy += ", or change a copy" if it.kind != FILES else ", or pass its absolute path as a string"
+            hints.append(
+                f"{function}(){place} {change}{user}; a step has its own copy, so the change is lost; {remedy}"
+            )
+            is_purpose = (use == RESULT_IGNORED or is_nothing) and not all(map(it.snapshot.may_be_cache, changed))
+            if use and (is_purpose or it.kind == FILES or it.has_learned()):
+                errors.setdefault(it.name, hints[-1])
+        if errors:
+            error = LostChangeError(next(iter(errors.values())))
+            error.work = {"result": result, **{name: arguments[name] for name in errors}}
+            raise error
+        return hints[0] if hints else ""
 
-    return warning
+    return check

@@ -25,7 +25,7 @@ Problem = tuple[MesonError, set[tuple[str, int]]]
 
 def of_try(frame: FrameType) -> Iterator[Problem]:
     """Checks the current line of a function, which adds a step."""
-    code, scope = frame.f_code, Scope.of(frame)
+    code = frame.f_code
     if source.has_hidden_try(code):
         place = frames.place(frame, code.co_firstlineno)
         yield refusal(f"cannot use `try` in {code.co_name}(){place}: it does not notice a failure; {_CLEANUP}"), set()
@@ -33,6 +33,7 @@ def of_try(frame: FrameType) -> Iterator[Problem]:
         for outer, child in source.around(node):
             if not isinstance(outer, _TRY):
                 continue
+            scope = Scope.of(frame)
             for handler in outer.handlers if child in outer.body else ():
                 if not (isinstance(handler.body[-1], ast.Raise) and _only_cleans_up(handler.body[:-1], scope)):
                     problem = "it does not run when a step fails; catch the error in the step"

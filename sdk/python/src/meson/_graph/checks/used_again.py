@@ -1,4 +1,4 @@
-"""Finds the arguments of each step that its workflow uses again. The step warns only if it changes one of these."""
+"""Finds the arguments of each step that its workflow uses again. A step must not lose a change of these."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ..._runtime.mutation import FILES, STREAMS
+from ..._runtime.mutation import FILES, RESULT_IGNORED, RESULT_USED, STREAMS
 from ..._shipping.returned import NAME, OTHERWISE
 from .. import flow
 from ..flow import Call, ForEach, LoopVariable, Parameter, Repeat, When
@@ -23,7 +23,11 @@ _Uses = dict[tuple[object, Path], dict[Path, str]]
 
 def text(call: Call) -> str:
     """Returns the value of the variable for `watch_arguments`. Empty: the step needs none."""
-    return json.dumps([[*key, user] for key, user in call.used_again.items()]) if call.used_again else ""
+    entries = [[*key, user] for key, user in call.used_again.items()]
+    # The last entry has the same form, so that an executor of release 0.6 ignores it.
+    return (
+        json.dumps([*entries, ["", [], RESULT_USED if call.is_result_used else RESULT_IGNORED, ""]]) if entries else ""
+    )
 
 
 def _add(call: Call, name: str, path: Path, user: str, kind: str = "") -> None:
@@ -70,7 +74,10 @@ def note_own_uses(call: Call, is_of_user: Callable[[str], bool] = lambda _: True
                     _add(call, name, path, "the next iteration", STREAMS if isinstance(loop, ForEach) else "")
         for path, part in parts(value):
             source = source_of(part) if isinstance(part, Placeholder) else None
-            for it in source.values if isinstance(source, Parameter) else [part]:
+            # The value of a deployment or a command line is unknown here.
+            if isinstance(source, Parameter) and issubclass(source.annotation or object, os.PathLike):
+                _add(call, name, path, "", FILES)
+            for it in source.values if isinstance(source, (Parameter, LoopVariable)) else [part]:
                 if isinstance(it, os.PathLike) and is_of_user(os.fspath(it)):
                     _add(call, name, path, "", FILES)
 
@@ -85,11 +92,17 @@ def _is_older(value: object, loop: Repeat | ForEach) -> bool:
 def _can_change(source: Source) -> bool:
     if isinstance(source, Parameter):
         return source.kind in ("list", "any")
-    return isinstance(source, (Call, LoopVariable, flow.Carried))
+    # Steps share external data in place.
+    return not source.is_external if isinstance(source, Call) else isinstance(source, (LoopVariable, flow.Carried))
 
 
-def mark(root: flow.Block, later: _Uses | None = None) -> None:
-    """Sets `used_again` for all steps of a graph."""
+def mark(root: flow.Block, later: _Uses | None = None, ignored: Call | None = None) -> None:
+    """Sets `used_again` for all steps of a graph. `ignored` has its result, if the caller does not use that."""
+    used = {
+        source_of(it) for part in flow.parts_in(root) if part is not ignored for it in placeholders_in(flow.uses(part))
+    }
+    for call in flow.calls(root):
+        call.is_result_used = call in used or "search" in call.fields
     _Backward().visit(root, later or {})
 
 
@@ -172,7 +185,7 @@ class _Backward:
                 for path, user in _uses(later, call.given.get(parameter.name)):
                     _use(inner, parameter, path, user)
             if inner:
-                mark(call.workflow.flow, inner)
+                mark(call.workflow.flow, inner, None if call.is_result_used else call.workflow.result)
         elif not call.is_program:
             for name, value, depth in _arguments(call):
                 for path, user in _uses(later, value):
