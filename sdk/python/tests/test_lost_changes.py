@@ -159,3 +159,22 @@ def test_stored_definition_only_warns() -> None:
     check = watch_arguments("clean", None, {"rows": [1]}, {"rows": rows}, '[["rows", [], "", "mean()"]]')
     rows.clear()
     assert "the change is lost" in check(None, True)
+
+
+def test_step_in_a_step_needs_its_variables(tmp_path: Path) -> None:
+    text = """
+        @step(env={"MODE": "trial"})
+        def mode():
+            return os.environ.get("MODE", "production")
+
+        @step
+        def outer():
+            return mode()
+
+        @workflow
+        def flow():
+            return outer.with_options(OPTIONS)()
+    """
+    assert load(tmp_path, text.replace("OPTIONS", "env={'MODE': 'trial'}")).submit().result == "trial"
+    with pytest.raises(meson.RunFailed, match="without its variable MODE"):
+        load(tmp_path, text.replace("OPTIONS", "")).submit().wait(show=False)

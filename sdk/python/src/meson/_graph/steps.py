@@ -155,7 +155,7 @@ class Step(Generic[Arguments, Result]):
         flow = open_flow()
         if flow is None:
             if "MESON_VALUES" in os.environ:
-                self._warn_about_options()
+                self._check_options()
             plain_calls.append({})
             try:
                 return self.__wrapped__(*positional, **{**self._fixed, **named})
@@ -169,13 +169,19 @@ class Step(Generic[Arguments, Result]):
         flow.add(call)
         return Placeholder(call)  # type: ignore[return-value]
 
-    def _warn_about_options(self) -> None:
-        """Warns if another step calls this one, which needs more than a plain call gives it."""
-        lost = [name for name in ("resources", "gang", "env", "image") if self._given.get(name)]
-        if lost and not os.environ.get("MESON_STEP", "").startswith(self._given.get("name") or self.__name__):
+    def _check_options(self) -> None:
+        """Checks a call by another step, which is a plain call. It fails without its variables."""
+        if os.environ.get("MESON_STEP", "").startswith(self._given.get("name") or self.__name__):
+            return
+        remedy = "call it from a function with @workflow(dynamic=True)"
+        for name, value in (self._given.get("env") or {}).items():
+            is_constant = type(value) in (str, int) and "${{" not in str(value)
+            if name not in os.environ or (is_constant and os.environ[name] != str(value)):
+                problem = f"it would run inside of this step, without its variable {name}"
+                raise _wrong_call(f"{self.__name__}()", f"{problem}; give this step the same `env`, or {remedy}")
+        if lost := [name for name in ("resources", "gang", "image") if self._given.get(name)]:
             import warnings
 
-            remedy = "call it from a function with @workflow(dynamic=True)"
             warnings.warn(f"{self.__name__}() runs inside of this step, without its own `{lost[0]}`; {remedy}", stacklevel=3)
 
     def start(self, /, *positional: Any, **named: Any) -> Future[Result]:
