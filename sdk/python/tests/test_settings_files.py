@@ -56,9 +56,9 @@ def test_unclear_setting_is_refused(tmp_path: Path, text: str, message: str) -> 
         is_in_place(tmp_path, text.encode())
 
 
-def test_misspelled_setting_gets_a_warning(tmp_path: Path) -> None:
-    with pytest.warns(UserWarning, match="ignores tool.meson.inplace"):
-        assert not is_in_place(tmp_path, b"[tool.meson]\ninplace = true\n")
+def test_misspelled_setting_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(MesonError, match=r"unknown key tool\.meson\.inplace"):
+        is_in_place(tmp_path, b"[tool.meson]\ninplace = true\n")
 
 
 def context_in(folder: Path, monkeypatch: pytest.MonkeyPatch, content: bytes) -> object:

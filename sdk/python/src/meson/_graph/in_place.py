@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import warnings
 from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -74,6 +73,6 @@ def _read(file: Path) -> bool:
     values = [settings.pop(key) for key in ("in-place", "in_place") if key in settings]
     if len(values) > 1 or not all(isinstance(it, bool) for it in values):
         raise MesonError(f"cannot read {file}: invalid tool.meson.in-place; {remedy}")
-    for key in settings:
-        warnings.warn(f"Meson ignores tool.meson.{key} in {file}; {remedy}", stacklevel=1)
+    if settings:
+        raise MesonError(f"cannot read {file}: unknown key tool.meson.{next(iter(settings))}; {remedy}")
     return any(values)
