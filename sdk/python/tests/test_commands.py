@@ -91,11 +91,39 @@ def test_mistakes_in_placeholders_are_refused(project):
     assert "write true or false" in project.error(*search, "{--rate}")
 
 
-def test_flags_that_never_arrive_get_two_warnings(project):
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["sh", "-c", "cd code && python3 main.py"],
+        ["env", "A=1", "bash", "-ec", "python3 main.py {lr}"],
+        ["sh", "-c", 'python3 main.py "$@"'],
+        ["sh", "-c", 'python3 main.py "$1"', "sh", "--fast"],
+        ["sh", "-c", "python3 main.py | awk '{print $1}'", "sh"],
+        ["python3", "main.py", "--rate", "{lr}"],
+    ],
+)
+def test_search_whose_values_cannot_arrive_is_refused(tmp_path, monkeypatch, command):
+    monkeypatch.chdir(tmp_path)
+    flow = meson.workflow(name="lost")(lambda: meson.Script(command).search({"lr": [1, 2]}, minimize="loss", trials=2))
+    with pytest.raises(meson.MesonError, match=r"cannot pass `lr`.*\{lr\}.*--placeholders"):
+        flow.compile()
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ['python3 show.py "$@"', "sh"],
+        ["python3 show.py $0"],
+        ["""echo "it's"; python3 show.py "${2}"; echo "it's" """, "sh", "--fast"],
+        ['for it; do python3 show.py "$it"; done', "sh"],
+        ["python3 show.py --lr=$MESON_ITEM_LR"],
+    ],
+)
+def test_shell_that_reads_its_flags_gets_them(project, words):
     project.write({"show.py": SHOW})
-    id, done = run(project, "--search=lr=1,2", "--minimize=loss", "--", "sh", "-c", "python3 show.py {lr}")
-    assert "the shell ignores the flags" in done.stderr and "2 trials have the same score" in done.stderr
-    assert fetch(project, id) == {"arguments": '["{lr}"]'}
+    id, done = run(project, "--search=lr=1,2", "--minimize=loss", "--", "sh", "-c", *words)
+    assert "2 trials have the same score" in done.stderr
+    assert fetch(project, id)["arguments"] in ('["--lr=1"]', '["--lr=2"]')
 
 
 def test_all_clients_filter_by_the_flags_of_a_long_command(project):

@@ -8,7 +8,6 @@ import re
 from collections.abc import Mapping, Sequence
 
 from .. import MesonError
-from .._runtime.warning import warn_user
 from . import flow
 from .options import word
 from .placeholders import Computed, Placeholder, Text, source_of, text, user_line
@@ -18,6 +17,9 @@ _SHELLS = ("sh", "bash", "dash", "ash", "ksh", "zsh")
 _NAME = r"-{0,2}[A-Za-z_][\w.-]*"
 # `${HOME}` belongs to the shell, and `{{lr}}` stands for the text `{lr}`.
 _PLACEHOLDER = re.compile(rf"(?<!\$)(\{{\{{{_NAME}\}}\}}|\{{{_NAME}\}})", re.ASCII)
+# A shell expands nothing in single quotes, as in `awk '{print $1}'`, unless double quotes are around them.
+_UNEXPANDED = re.compile(r"""("(?:\\.|[^"\\])*")|\\.|'[^']*'""")
+_ALL_ARGUMENTS = re.compile(r"\$\{?[@*]|\b(shift|getopts|eval)\b|\bfor\s+\w+\s*;?\s*do\b")
 _TRUTHS = {"true": True, "True": True, "1": True, "false": False, "False": False, "0": False}
 _IS_ON = '{0} == true || {0} == 1 || {0} == "true" || {0} == "True" || {0} == "1"'
 # Writes a value of the run as Python writes a constant.
@@ -25,16 +27,33 @@ _AS_PYTHON = '{0} == true ? "True" : {0} == false ? "False" : {0} == null ? "Non
 
 
 def appended(words: Sequence[object], flags: Mapping[str, object], flag_format: str) -> list[object]:
-    at = _shell_text(words)
-    if flags and at and not re.search(r"\$\{?[@*0-9]", str(words[at])):
-        warn_user(
-            f"the shell ignores the flags behind its text, so the command does not get `{next(iter(flags))}`; write "
-            f"{{{next(iter(flags))}}} in that text, and add --placeholders, or placeholders=True"
-        )
-    elif names := [it for it in flags if has_placeholder(words, it)]:
-        warn_user(f"the command gets the text {{{names[0]}}}; for its value, add --placeholders, or placeholders=True")
+    """Returns the command with the flags at its end. Refuses flags that the program would not get."""
+    for number, name in enumerate(flags, 1):
+        if has_placeholder(words, name):
+            raise MesonError(
+                f"cannot pass `{name}`{user_line()}: the command would get the text {{{name}}}; for its value, add "
+                "--placeholders, or placeholders=True"
+            )
+        if _is_ignored(words, name, number * len(flag_format.split())):
+            raise MesonError(
+                f"cannot pass `{name}`{user_line()}: the shell ignores the flags behind its text; write {{{name}}} in "
+                "that text, and add --placeholders, or placeholders=True"
+            )
     argv = [it if isinstance(it, ProjectFile) else _joined(_parts("args", it)) for it in words]
     return argv + [_flag(form, name, value) for name, value in flags.items() for form in flag_format.split()]
+
+
+def _is_ignored(words: Sequence[object], name: str, position: int) -> bool:
+    """Returns whether a shell never reads the appended word at this position, from 1."""
+    at = _shell_text(words)
+    if not at:
+        return False
+    script = str(words[at])
+    if re.search(rf"MESON_(ITEM_{re.escape(name.upper().replace('-', '_'))}|VALUES)\b", script):
+        return False
+    # The first word behind the text is `$0`, which `$@` leaves out.
+    number, script = len(words) - at - 2 + position, _UNEXPANDED.sub(r"\1", script)
+    return not (re.search(rf"\$\{{?{number}", script) or (number > 0 and _ALL_ARGUMENTS.search(script)))
 
 
 def has_placeholder(words: Sequence[object], name: str) -> bool:
