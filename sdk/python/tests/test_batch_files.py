@@ -222,6 +222,27 @@ def test_polars_alone_refuses_distant_timestamps(tmp_path, monkeypatch):
             batches(path, 2)
 
 
+@pytest.mark.parametrize(
+    "log",
+    [
+        "_delta_log/0.json",
+        "sales/_delta_log/0.json",
+        "_spark_metadata/0",
+        ".hoodie/hoodie.properties",
+        "metadata/v2.metadata.json",
+        "metadata/00001-3f2a-9c.metadata.json",
+    ],
+)
+def test_table_with_a_log_is_refused(tmp_path, log):
+    (tmp_path / "metadata").mkdir()
+    (tmp_path / "metadata/cat.metadata.json").touch()
+    assert len(batches(tmp_path, 1)) == 1
+    (tmp_path / log).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / log).touch()
+    with pytest.raises(MesonError, match="export the current rows"):
+        batches(tmp_path, 1)
+
+
 def test_markers_of_spark_are_not_items(tmp_path):
     table = pa.table({"n": range(3), "k": list("abc")})
     pq.write_to_dataset(table, tmp_path, ["k"])

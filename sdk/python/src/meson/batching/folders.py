@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import warnings
 
 from .. import MesonError
 from . import kinds
@@ -12,19 +11,21 @@ from .kinds import Content
 
 _MARKER = re.compile(r"_SUCCESS|_(started|committed)_\d+|\..+\.crc|\.DS_Store|.*_\$folder\$")
 _SUMMARIES = ("_metadata", "_common_metadata")
-_LOGS = ("_delta_log", "_spark_metadata", ".hoodie")
+# The log of a table or a stream tells which of its files count.
+_LOG = re.compile(
+    r"(?:^|/)(_delta_log/|_spark_metadata/|\.hoodie/|metadata/(?=(v\d+|\d+-[-\w]+)(\.gz)?\.metadata\.json$))"
+)
 
 
 def items(source: Content) -> list[str]:
     """Returns the relative paths of the files with data."""
-    for log in _LOGS:
-        if os.path.isdir(os.path.join(source.path, log)):
-            warnings.warn(
-                f"batches divides all files of {source.name}, even those that its log {log} excludes; to divide the "
-                "current rows, export the table as plain Parquet",
-                stacklevel=1,
-            )
-    return [it for it in kinds.files_of(source.path) if _is_data(source.path, it)]
+    paths = [*kinds.files_of(source.path)]
+    for log in filter(None, (_LOG.search(it.replace(os.sep, "/")) for it in paths)):
+        raise MesonError(
+            f"cannot divide {source.name}: it has a table whose log {log[1]} can exclude files, and batches does not "
+            "read that log; export the current rows as plain Parquet"
+        )
+    return [it for it in paths if _is_data(source.path, it)]
 
 
 def _is_data(folder: str, path: str) -> bool:
