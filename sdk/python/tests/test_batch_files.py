@@ -8,7 +8,7 @@ import random
 import struct
 import time
 import warnings
-from datetime import date, datetime
+from datetime import date, datetime, timezone
 from pathlib import Path
 
 import numpy as np
@@ -197,6 +197,21 @@ def test_int96_keeps_its_own_calendar_or_is_refused(tmp_path):
     source.write_bytes(SPARK.read_bytes().replace(b"legacyDateTime", b"withoutMeaning"))
     with pytest.raises(MesonError, match="before 1900 in another calendar"):
         batches(source, 2)
+
+
+@pytest.mark.parametrize("early", [date(1500, 1, 1), datetime(1899, 1, 1), [datetime(1899, 1, 1, tzinfo=timezone.utc)]])
+def test_two_calendars_are_refused_only_for_early_times(tmp_path, early):
+    def joined(value):
+        table = pa.table({"t": [value, None]})
+        pq.write_table(table, tmp_path / "a.parquet")
+        pq.write_table(table.replace_schema_metadata({"org.apache.spark.legacyDateTime": ""}), tmp_path / "b.parquet")
+        return pq.read_table(concat([tmp_path / "a.parquet", tmp_path / "b.parquet"]))
+
+    with pytest.raises(MesonError, match="before 1900 in another calendar"):
+        joined(early)
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        assert len(joined([early[0].replace(1900)] if isinstance(early, list) else early.replace(1900))) == 4
 
 
 def test_enums_become_strings_and_bson_is_refused(tmp_path):

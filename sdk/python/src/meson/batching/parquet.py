@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import io
 import json
-import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -311,13 +310,18 @@ def _common_metadata(files: list[_File]) -> dict[bytes, bytes]:
         own = file.schema.metadata or {}
         if not file.schema.equals(files[0].schema):
             common.pop(_SPARK_SCHEMA, None)
-        if any((it in own) != (it in common) for it in parquet_types.SPARK_CALENDARS):
-            warnings.warn(
-                "only some results have the legacy calendar of Spark, so Spark can read other times before 1900 from "
-                "the joined file; write all results with the same rebase mode",
-                stacklevel=1,
+        differs = any((it in own) != (it in common) for it in parquet_types.SPARK_CALENDARS)
+        if differs and _has_early_times(file):
+            raise MesonError(
+                f"cannot join the results: {file.label} has times before 1900 in another calendar of Spark than "
+                f"{files[0].label}; write all results with the same rebase mode"
             )
     return common
+
+
+def _has_early_times(file: _File) -> bool:
+    with _reading(file.name), _open(file.path, file.unit) as opened:
+        return any(map(parquet_types.has_early_times, opened.iter_batches(_BLOCK_ROWS, use_threads=False)))
 
 
 def _with_gaps(file: _File, schema: Any, varying: set[str], names: list[str]) -> Any:

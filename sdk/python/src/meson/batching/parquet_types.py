@@ -75,14 +75,23 @@ def _compare(nanos: Any, micros: Any, is_of_arrow: bool) -> tuple[int, int, bool
     return first, last, compute.any(differs).as_py()
 
 
-def _timestamps(array: Any) -> Iterator[Any]:
+def has_early_times(block: Any) -> bool:
+    """Returns whether a record batch has a date or timestamp that depends on the calendar of Spark."""
+    compute = import_module("pyarrow.compute")
+    arrays = _timestamps(block.to_struct_array(), with_dates=True)
+    # Without its zone, a timestamp is in UTC.
+    micros = (it.cast(import_module("pyarrow").timestamp("us"), safe=False).cast("int64") for it in arrays)
+    return any((compute.min(it).as_py() or 0) < _MODERN for it in micros)
+
+
+def _timestamps(array: Any, with_dates: bool = False) -> Iterator[Any]:
     """Returns the arrays of timestamps in an array of any depth."""
     types = import_module("pyarrow").types
-    if types.is_timestamp(array.type):
+    if types.is_timestamp(array.type) or (with_dates and types.is_date(array.type)):
         yield array
     elif types.is_nested(array.type):
         for inner in array.flatten() if types.is_struct(array.type) else [array.values]:
-            yield from _timestamps(inner)
+            yield from _timestamps(inner, with_dates)
 
 
 def writes_int96(files: list[Times]) -> bool:
