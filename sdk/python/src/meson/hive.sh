@@ -9,8 +9,8 @@ spark-sql --hiveconf hive.cli.print.header=true -S "$@" "$kind" "$query" > "$fol
 if [ -n "$output" ]; then
   awk 'rows || !/^(Response code)?$/ { rows = 1; print }' "$folder/rows" > "$folder/$output.tsv"
   if awk -F '\t' 'NR == 1 { count = NF } NF && NF != count { uneven = 1 } END { exit !uneven }' "$folder/$output.tsv"; then
-    echo "$MESON_STEP: the lines of $output have different numbers of columns; replace tabs and line breaks in the query, or write a table" |
-      tee "$MESON_SANDBOX/warning" | sed 's/^/meson: warning: /' >&2
+    echo "cannot store $output: its lines have different numbers of columns; replace tabs and line breaks in the query, select rows in only one statement, or write a table" >&2
+    exit 78
   fi
   printf '%s={"$file": "%s"}\n' "$output" "$folder/$output.tsv" >> "$MESON_OUTPUT"
 else
