@@ -54,6 +54,8 @@ start()
 '''
 
 
+# See crates/executor/src/failure.rs.
+NOT_RETRIED = 78
 # An option with a value: https://pip.pypa.io/en/stable/reference/requirements-file-format/
 OPTION = re.compile(r"(-[rcife]|--(?:requirement|constraint|index-url|find-links|editable)\b)[=\s]*(\S.*)")
 
@@ -135,20 +137,25 @@ def settings() -> dict[str, str]:
     return env
 
 
-def wanted_python(source: str) -> str | None:
-    """Returns the program for the version in `.python-version`, if it is another one than this and the agent has it."""
+def wanted_version(source: str) -> str | None:
+    """Returns the version in `.python-version`, like `3.12`, if it is another one than this."""
     try:
         text = decode(pathlib.Path(beside(source, ".python-version")).read_bytes())
     except OSError:
         return None
     version = re.search(r"^\D*(3\.\d+)", text, re.MULTILINE)
-    if not version or version[1] == "%d.%d" % sys.version_info[:2]:
-        return None
-    program = "python" + version[1]
+    return version[1] if version and version[1] != "%d.%d" % sys.version_info[:2] else None
+
+
+def find_python(version: str) -> str | None:
+    """Returns the program of a version: its name in the PATH, or else the path of one that uv has installed."""
+    program = "python" + version
     if shutil.which(program) and subprocess.run([program, "-I", "-c", ""], capture_output=True).returncode == 0:
         return program
-    print("this agent has no %s for .python-version, so the steps use %s" % (program, sys.executable), file=sys.stderr)
-    return None
+    if not shutil.which("uv"):
+        return None
+    find = ["uv", "python", "find", "--system", "--no-project", version]
+    return subprocess.run(find, env=settings(), capture_output=True, text=True).stdout.strip() or None
 
 
 def prepare_requirements(source: str) -> list[tuple[str, dict[str, str]]]:
@@ -185,7 +192,8 @@ def split_by_index(exported: str, source: str, places: dict[str, list[str]]) -> 
 
 
 def main(kind: str, source: str, places: str = "{}") -> None:
-    other = wanted_python(source)
+    version = wanted_version(source)
+    other = version and find_python(version)
     python, suffix = sys.executable, _imp.extension_suffixes()[0]
     if other:
         ask = [other, "-I", "-c", "import _imp, sys; print(sys.executable); print(_imp.extension_suffixes()[0])"]
@@ -234,11 +242,24 @@ def main(kind: str, source: str, places: str = "{}") -> None:
             program.write_bytes(content.replace(interpreter, b"#!/usr/bin/env python3", 1))
             program.chmod(mode)
     if other:
-        (packages / "bin/python3").write_text('#!/bin/sh\nexec %s "$@"\n' % other)
+        (packages / "bin/python3").write_text('#!/bin/sh\nexec %s "$@"\n' % shlex.quote(other))
         (packages / "bin/python3").chmod(0o755)
     text = START.replace("WANTED", repr(suffix)).replace("SOURCE", repr(source))
     (start / "sitecustomize.py").write_text(text)
 
 
+def require_python(source: str) -> None:
+    version = wanted_version(source)
+    if version and not find_python(version):
+        print(
+            "cannot install the packages of %s: this agent has no python%s for .python-version; install it there, "
+            "change that file, or add a `where` that selects other agents" % (source, version),
+            file=sys.stderr,
+        )
+        sys.exit(NOT_RETRIED)
+
+
 if __name__ == "__main__":
+    if sys.argv[1] != "version":
+        require_python(sys.argv[2])
     main(*sys.argv[1:])

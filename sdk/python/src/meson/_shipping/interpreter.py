@@ -5,17 +5,12 @@ A downloaded Python is the folder `python` of the artifact. Agents run the text 
 
 from __future__ import annotations
 
-import io
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
-from contextlib import redirect_stderr
 from pathlib import Path
-
-# Runs before `START` of `environment.py`, which sets the variable for further processes.
-_WARN = 'import os\nif "MESON_PYTHON" not in os.environ:\n    os.write(2, {!r})\n'
 
 
 def _runs(program: str) -> bool:
@@ -42,12 +37,7 @@ def main(kind: str, source: str) -> None:
 
     wanted = Path(environment.beside(source, ".python-version")).read_text().strip()
     own = f"{sys.version_info[0]}.{sys.version_info[1]}"
-    if kind == "version":
-        # Its warning about a missing Python would come before the download.
-        with redirect_stderr(io.StringIO()):
-            environment.main(kind, source)
-        return
-    if wanted == own or _runs(f"python{wanted}") or not shutil.which("uv"):
+    if kind == "version" or wanted == own or _runs(f"python{wanted}") or not shutil.which("uv"):
         environment.main(kind, source)
         return
     artifact = Path(os.environ["MESON_ARTIFACT_ENVIRONMENT"])
@@ -57,10 +47,10 @@ def main(kind: str, source: str) -> None:
         launcher = '#!/bin/sh\nexec "${0%/*}/../../python/bin/python' + wanted + '" "$@"\n'
         (artifact / "packages/bin/python3").write_text(launcher)
     else:
-        environment.main(kind, source)
-        warning = f"meson: this step uses Python {own}, because python_environment could not download your {wanted}\n"
-        start = artifact / "start/sitecustomize.py"
-        start.write_text(_WARN.format(warning.encode()) + start.read_text())
+        sys.exit(
+            f"cannot use your Python {wanted} for same_packages: this agent has {own}, and the download has failed; "
+            f"install python{wanted} there, submit with Python {own}, or use `requirements`"
+        )
 
 
 if __name__ == "__main__":
