@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, NoReturn
 
+    from .._runtime.seeds import Generators
+
 # The exit code for errors that another attempt would repeat: EX_CONFIG in sysexits.h. See crates/executor/src/failure.rs.
 NOT_RETRIED = 78
 
@@ -286,9 +288,20 @@ class Call:
         self._file, _, self._name = arguments[0].rpartition(":")
         self._options = json.loads(arguments[1]) if arguments[1:] else {}
         self._function: Function | None = None
+        self._generators: Generators | None = None
         sys.argv[:] = [self._file]
 
     def _load(self) -> Function:
+        is_warm = os.environ.get("MESON_START") == "warm"
+        if not is_warm and not os.environ.get("MESON_ITERATION"):
+            return self._import()
+        from .._runtime.seeds import Generators
+
+        self._generators = Generators(is_warm)
+        with self._generators:
+            return self._import()
+
+    def _import(self) -> Function:
         file, name = self._file, self._name
         found = getattr(load(file, self._options.get("module") or module_name(file)), name, None)
         if found is None:
@@ -302,6 +315,8 @@ class Call:
         try:
             values = of_step()
             self._function = self._function or self._load()
+            if self._generators:
+                self._generators.advance(self._name, values.items)
             start = time.monotonic()
             _run(self._function, values, before_call)
             if not self._file.startswith("meson."):

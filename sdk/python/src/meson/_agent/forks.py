@@ -23,7 +23,7 @@ from itertools import takewhile
 from types import ModuleType
 
 from .. import _imported_early
-from .._runtime import entry_points
+from .._runtime import entry_points, seeds  # noqa: F401 (forks in loops need `seeds`)
 from .._runtime.channel import (
     Channel,
     Sources,
