@@ -40,7 +40,7 @@ def test_new_process_adopts_a_running_call(tmp_path):
 @pytest.mark.parametrize(
     ("body", "message"),
     [
-        ("same(time.time())", '"same(time.time())" with other arguments'),
+        ("same(os.urandom(8))", '"same(os.urandom(8))" with other arguments'),
         ("first and same(1)", "returned before the call"),
     ],
 )

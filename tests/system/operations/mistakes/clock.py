@@ -1,5 +1,6 @@
-"""A dynamic workflow that passes the time to a step. With `mistake`, its function reads the clock itself."""
+"""A dynamic workflow that passes the time to a step. With `mistake`, its function asks `date` itself."""
 
+import subprocess
 import time
 
 import meson
@@ -17,4 +18,5 @@ def is_late(moment: float) -> bool:
 
 @meson.workflow(dynamic=True)
 def clock(mistake: bool = False):
-    return is_late(time.time() if mistake else now())
+    # A run records the clocks of Python, but not those of other programs.
+    return is_late(float(subprocess.check_output(["date", "+%s.%N"])) if mistake else now())

@@ -303,6 +303,10 @@ class Call:
 
     def _import(self) -> Function:
         file, name = self._file, self._name
+        if self._options.get("dynamic"):
+            from .._runtime import clocks
+
+            clocks.install()
         found = getattr(load(file, self._options.get("module") or module_name(file)), name, None)
         if found is None:
             raise MesonError(f"{file} has no function `{name}`; correct `call` in the workflow file")

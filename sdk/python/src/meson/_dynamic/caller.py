@@ -57,6 +57,8 @@ class Caller(ABC):
     _inheritance: Inheritance | None = None
     # Whether the run began on release 0.4, or below cluster version 5. Then a call starts at once, and `await` blocks.
     has_old_rules = False
+    # Whether release 0.6 or an earlier one has submitted it. Its runs must replay, so it gets no new refusals.
+    is_format_1 = False
 
     def __init__(self, defaults: dict[str, Any], files: Uploads) -> None:
         self._defaults, self._files = ContextVar("defaults", default=defaults), files

@@ -32,6 +32,11 @@ def _frames() -> Iterator[FrameType]:
         frame = frame.f_back
 
 
+def depth_in(*modules: str) -> int:
+    """Returns the number of running functions of these modules."""
+    return sum(it.f_globals.get("__name__") in modules for it in _frames())
+
+
 def is_guarded() -> bool:
     return any(it.f_code.co_filename.startswith(ASYNCIO) or _has_guard(it.f_code) for it in _frames())
 

@@ -13,6 +13,8 @@ Entry = dict[str, Any]
 TIMED = "t"
 # See `Moment`.
 CLOCK, SET, FIRED = -1, -2, -3
+# A moment with this event or a lower one is a `Reading`.
+READ = -(1 << 32)
 
 
 class Execution(NamedTuple):
@@ -41,6 +43,7 @@ class Journal:
         self._ends: dict[CallId, tuple[int, int]] = {}
         # Since the last retry: the moments, their number with the cancellations, and the cancelled positions.
         self.moments: list[list[int]] = []
+        self.readings: list[list[int]] = []
         self.moments_before_cancel = self.turned = 0
         self.withdrawn: set[int] = set()
         self._killed: set[CallId] = set()
@@ -68,7 +71,8 @@ class Journal:
             self.calls[fields["position"]] = fields
             self.has_old_rules |= not fields["fingerprint"].startswith(TIMED)
         elif kind == "turn":
-            self.moments += fields["moments"]
+            for moment in fields["moments"]:
+                (self.readings if moment[3] <= READ else self.moments).append(moment)
             self.turned += len(fields["moments"]) + len(fields["cancelled"])
             self.withdrawn.update(position for position, _ in fields["cancelled"])
             self._killed.update(tuple(id) for _, id in fields["cancelled"] if id)
@@ -108,6 +112,6 @@ class Journal:
         self._earlier = {it["id"]: it for it in calls if it["id"] not in undone}
         self.executions.append(self.execution())
         self._equal, self.calls, self.results, self._ends, self.cancelled_at = {}, {}, {}, {}, None
-        self.moments, self.turned, self.withdrawn, self._killed = [], 0, set(), set()
+        self.moments, self.readings, self.turned, self.withdrawn, self._killed = [], [], 0, set(), set()
         for id, call in reversed(self._earlier.items()):
             self._equal.setdefault(call["fingerprint"], []).append(id)

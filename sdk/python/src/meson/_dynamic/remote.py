@@ -26,7 +26,7 @@ from .._graph import flow
 from .._graph.placeholders import user_line
 from .._graph.recording import add_run
 from .._graph.steps import RESULT
-from .._runtime import exceptions
+from .._runtime import clocks, exceptions
 from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout, failed_call
 from .._shipping.project import command_of
 from .._values import container
@@ -37,7 +37,7 @@ from . import fingerprints, guards
 from .callees import Registered
 from .caller import MAX_CALLS, Caller
 from .exchange import Exchange, stop
-from .format_1 import read_callees
+from .format_1 import OldCallees, read_callees
 from .fragments import Fragment
 from .futures import Future, Pending, futures_in
 from .journal import TIMED, CallId, Journal
@@ -45,6 +45,7 @@ from .link import Link, leave
 from .loop import Loop
 from .order import Order
 from .origins import Origins
+from .readings import Readings
 from .sites import Site
 from .tasks import RunCancelled
 from .timeline import Expected, Timeline
@@ -62,8 +63,8 @@ _CANCELLED = "a user has cancelled the run"
 USED_AGAIN = "MESON_USED_AGAIN"
 _OLD_RULES = "the run began below cluster version 5; start a new run"
 _REMEDY = (
-    "a workflow function must make the same calls each time, so move clocks, random numbers and the reading of "
-    "outside data into a step, and sort sets of objects"
+    "a workflow function must make the same calls each time, so move random numbers and the reading of outside "
+    "data into a step, and sort sets of objects"
 )
 
 
@@ -87,6 +88,7 @@ class Remote(Caller):
         files.keeps_types = of_step().keeps_types
         self._callees = read_callees(list(inspect.signature(workflow.__wrapped__).parameters), files)
         super().__init__(self._callees.defaults, files)
+        self.is_format_1 = isinstance(self._callees, OldCallees)
         self.run_id, self.folder = os.environ["MESON_RUN"], self._callees.folder
         self.scheduled_at = datetime.fromisoformat(os.environ["MESON_RUNTIME_SCHEDULED_AT"].replace("Z", "+00:00"))
         self._link, self._journal = Link(), Journal()
@@ -109,6 +111,9 @@ class Remote(Caller):
         self.has_old_rules = self._journal.has_old_rules or not self._exchange.read_at
         self._order = Order(self._exchange.earlier_executions, self.warn)
         self._timeline = Timeline(self, self._journal, self._order)
+        self._readings = Readings(self._journal.readings, lambda: self.position, self._save_readings)
+        # An executor of release 0.6 may replay such a function, and cannot read these moments.
+        clocks.sources[:] = [] if self.is_format_1 else [self._readings.read]
         self._interrupt_if_cancelled()
         if self._journal.calls:
             print(
@@ -253,11 +258,22 @@ class Remote(Caller):
                 # The answer then has the result of a short call.
                 self.save(0.5 if pending.is_awaited and not self._ready else 0)
             else:
-                self._exchange.post(self._timeline.unsaved())
+                self._exchange.post(self._unsaved())
         self._receive(id)
 
     def save(self, wait: float = 0) -> None:
-        self._exchange.flush(self._timeline.unsaved(), wait)
+        self._exchange.flush(self._unsaved(), wait)
+
+    def _unsaved(self) -> list[object]:
+        return [*self._readings.unsaved(), *self._timeline.unsaved()]
+
+    def _save_readings(self) -> None:
+        # Code of the user can also run in the middle of a request, as in `__del__` or the handler of a signal.
+        if not self.awaits_cancellation and guards.depth_in(__name__, Timeline.__module__) == 1:
+            try:
+                self.save()
+            except MesonError as error:
+                self.refuse(f"cannot record the clock{user_line()}: {error}")
 
     def _flush(self) -> None:
         try:
@@ -276,7 +292,10 @@ class Remote(Caller):
             self._exchange.ask()
 
     def wait_for_news(self, timer: int | None, call: Pending | None = None) -> None:
-        if not self._can_send() and self._exchange.wait(len(self._active), timer):
+        if self._readings.has_unsaved():
+            # This can also receive the awaited result.
+            self.save()
+        elif not self._can_send() and self._exchange.wait(len(self._active), timer):
             active = len(self._active)
             self.save()
             if len(self._active) == active:

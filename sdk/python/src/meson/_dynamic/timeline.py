@@ -2,6 +2,8 @@
 
 The function learns about time in three ways: it reads the clock, it sets a timer, or it gets its next event. Each is a
 `Moment`. Moments are committed with the next call, so no step follows from a moment that a replay lacks.
+
+This is the clock of the event loop. `readings` has those of the modules `time` and `datetime`.
 """
 
 from __future__ import annotations
