@@ -58,11 +58,14 @@ async def count(n):
     for it in range(n % 4):
         yield it
 
-@doubled
 @step
-def above(n):
-    note("above", n)
+def noted(n):
+    note("noted", n)
     return n
+
+@doubled
+def around(n):
+    return noted(n)
 
 @step
 @doubled
@@ -237,7 +240,7 @@ return task.result(), await echo(rounds) > 0
 NAME.set(n)
 return [it async for it in count(n)], NAME.get()
 ---
-return above(n), await below(n)
+return around(n), await below(n)
 ---
 return await asyncio.gather(inner(), stage())
 ---
@@ -275,8 +278,8 @@ async def meet(n):
     return await barrier.wait()
 return sorted(await echo(await asyncio.gather(meet(n), meet(0))))
 """
-# Each loses state on a cluster, or does what a replay repeats. The warning must have this word.
-_WARNED = [
+# Each loses state on a cluster, or forgets a call. The refusal must have this word.
+_REFUSED = [
     ("CONFIG", 'CONFIG["dry"] = True\nreturn setting()'),
     ("CONFIG", "alias = CONFIG\nalias.update(dry=n + 2)\nreturn setting()"),
     ("RATE", "global RATE\nRATE += 1\nreturn setting()"),
@@ -308,8 +311,8 @@ class Program(NamedTuple):
     fields: dict
     text: str
     value: str
-    # A word of the only warning that it may get.
-    warning: str
+    # A word of the only refusal that it may get.
+    refusal: str
 
     def plain(self, log, hang):
         return _MODULE.format(**self.fields, imports=_PLAIN, stage="STAGE.get()", log=str(log), hang=hang)
@@ -324,7 +327,7 @@ def generate(seed):
     known = (_PARTS + ("---" + _NEWER if sys.version_info >= (3, 11) else "")).split("---")
     random.Random(seed // 8).shuffle(known)
     bodies = known[seed % 8 :: 8]
-    warning, lossy = _WARNED[seed // 4 % len(_WARNED)] if seed % 4 == 3 else ("", "")
+    refusal, lossy = _REFUSED[seed // 4 % len(_REFUSED)] if seed % 4 == 3 else ("", "")
     bodies += [lossy.format(seed=seed)] * bool(lossy)
     calls = [f"part{at}({pick.randrange(30)})" for at in range(len(bodies))]
     while calls[1:]:
@@ -335,4 +338,4 @@ def generate(seed):
     head, call = pick.choice([("async def flow", "await {}"), ("def flow", "asyncio.run({}), asyncio.run(add(1))")])
     hint, default, text, value = pick.choice(_PARAMETERS)
     fields = {"parts": "\n".join(parts), "head": head, "call": call.format(*calls), "hint": hint, "default": default}
-    return Program({**fields, "seed": seed, "lines": pick.sample(range(4, 40), 2)}, text, value, warning)
+    return Program({**fields, "seed": seed, "lines": pick.sample(range(4, 40), 2)}, text, value, refusal)

@@ -1,4 +1,4 @@
-"""Generated async workflows give the results and the executions of plain Python, or the warning for their mistake.
+"""Generated async workflows give the results and the executions of plain Python, or the refusal for their mistake.
 
 MESON_TEST_SEEDS multiplies the number of programs, and MESON_TEST_FIRST is the first seed.
 """
@@ -11,6 +11,8 @@ import warnings
 import pytest
 from dynamic import import_text, noted, until
 from generated_async import generate
+
+import meson
 
 FACTOR, FIRST = int(os.environ.get("MESON_TEST_SEEDS", "1")), int(os.environ.get("MESON_TEST_FIRST", "0"))
 HANG = 500
@@ -34,21 +36,24 @@ class Trial:
         self.warnings.update(str(it.message) for it in caught if it.category is UserWarning)
         return result
 
-    def check(self, run):
-        result, decorated = run.result, {it for it in self.warnings if "above @step of above()" in it}
-        assert bool(decorated) == ("above" in self.program.fields["parts"]), self.seed
-        found = self.warnings - decorated
-        if self.program.warning:
-            assert found and all(self.program.warning in it and ".py:" in it for it in found), (self.seed, found)
-        else:
-            own, plain = (sorted(noted(self.logs, f"{it}-{self.seed}")) for it in ("log", "plain"))
-            assert (result, own, found) == (self.expected, plain, set()), self.seed
+    def check(self, finish, **arguments):
+        """`finish` returns the ended run."""
+        try:
+            result = self.watched(finish, **arguments).result
+        except meson.MesonError as error:
+            assert self.program.refusal and self.program.refusal in str(error) and ".py:" in str(error), self.seed
+            return
+        if self.program.refusal == "`value`" and any("`value`" in it for it in self.warnings):
+            # A step has changed its copy of an argument, and the workflow uses its result.
+            return
+        own, plain = (sorted(noted(self.logs, f"{it}-{self.seed}")) for it in ("log", "plain"))
+        assert (result, own, self.warnings) == (self.expected, plain, set()), self.seed
 
 
 def test_local_runs_equal_plain_python(tmp_path):
     for seed in range(FIRST, FIRST + 32 * FACTOR):
         trial = Trial(tmp_path, tmp_path, seed)
-        trial.check(trial.watched(trial.flow.local, given=trial.program.text))
+        trial.check(trial.flow.local, given=trial.program.text)
 
 
 def test_runs_equal_plain_python_despite_kills(restartable, tmp_path, monkeypatch):
@@ -60,5 +65,5 @@ def test_runs_equal_plain_python_despite_kills(restartable, tmp_path, monkeypatc
         until(lambda last=runs[-1]: last._view()["steps"][1:] or last.state != "running")
         cluster.kill_and_restart()
         for trial, run in zip(trials, runs):
-            trial.check(trial.watched(run.wait, timeout=HANG / 2, show=False))
+            trial.check(run.wait, timeout=HANG / 2, show=False)
         assert any(run._view()["steps"][0]["attempts"] > 1 for run in runs)

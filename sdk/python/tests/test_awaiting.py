@@ -1,6 +1,7 @@
 """Timers, races and cancellations of dynamic workflows, with lost processes, retries and bad input."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 from dynamic import load, noted, retry, until
@@ -143,20 +144,29 @@ def test_retry_gets_kept_results_in_their_first_order(flow):
 
 
 @both
-def test_calls_without_await_run_with_a_warning(flow, how, tmp_path):
-    text = """
+@pytest.mark.parametrize("line", ["slow('a', 0)", "kept = [slow('a', 0)]", "asyncio.create_task(slow('a', 0.1))"])
+def test_call_without_await_fails_the_run(flow, how, line):
+    text = f"""
         @workflow(dynamic=True)
         async def flow():
-            slow("statement", 0)
-            kept = [slow("kept", 0)]
-            asyncio.create_task(slow("task", 0.1))
+            {line}
     """
-    with pytest.warns(UserWarning, match="never awaited") as caught:
-        assert getattr(flow(text), how)().result is None
-    assert (sum(it.category is UserWarning for it in caught), sorted(noted(tmp_path))) == (
-        3,
-        ["kept", "statement", "task"],
-    )
+    with pytest.raises(meson.MesonError, match=r"slow\(\) in dynamic_.* is never awaited"):
+        assert getattr(flow(text), how)().result
+
+
+@pytest.mark.parametrize("call", ["slow('a', 0)", "asyncio.wait_for(slow('a', 0), 400)"])
+def test_other_loop_is_refused_if_a_call_blocks_a_timeout(flow, call):
+    text = f"""
+        async def main():
+            return await {call}
+
+        @workflow(dynamic=True)
+        def flow():
+            return asyncio.SelectorEventLoop().run_until_complete(main())
+    """
+    with pytest.raises(meson.RunFailed, match="start the loop with asyncio.run") if "400" in call else nullcontext():
+        assert flow(text).submit().result == "a"
 
 
 def test_network_and_threads_in_the_function_work_with_a_warning(flow):
@@ -306,41 +316,6 @@ def test_approval_times_out_also_in_later_runs(flow):
         run.wait(show=False)
     for again in workflow.with_options(from_run=run).submit, lambda: retry(run):
         assert again().result is True
-
-
-@pytest.mark.parametrize(
-    ("in_step", "in_function", "word"),
-    [
-        ("value.append(1); return value", "rows = []; use(rows); print(rows)", "pass its result on"),
-        ("return next(value)", "rows = iter([1, 2]); use(rows), use(rows)", "argument `value`"),
-        ("return settings()", "settings()['dry'] = True; use(0)", "`settings`"),
-        ("return MODE.get()", "MODE.set(1); use(0)", "`MODE`"),
-        ("HITS.hit()", "use(0); print(HITS.count)", "`HITS`"),
-        ("return next(NUMBERS)", "use(0)", "`NUMBERS`"),
-    ],
-)
-def test_other_lost_state_gets_its_warning(flow, in_step, in_function, word):
-    text = f"""
-        import contextvars, functools, itertools
-
-        class Hits:
-            count = 0
-
-            def hit(self):
-                self.count += 1
-
-        MODE, HITS, NUMBERS, settings = contextvars.ContextVar("mode"), Hits(), itertools.count(), functools.cache(dict)
-
-        @step
-        def use(value):
-            {in_step}
-
-        @workflow(dynamic=True)
-        def flow():
-            {in_function}
-    """
-    with pytest.warns(UserWarning, match=word):
-        flow(text).local()
 
 
 @both

@@ -155,3 +155,9 @@ def test_second_run_in_a_folder_gets_a_warning(project):
     assert "shares its folder with another run" in done.stderr
     meson.Run(first).wait(show=False)
     assert "another run" not in run(project, "--in-place", "--", "sh", "-c", "true")[1].stderr
+
+
+def test_mixed_chain_of_a_dynamic_workflow_is_refused(project):
+    body = "".join(f"    meson.Script(['true'], in_place={it})()\n" for it in (True, False))
+    project.write({"flow.py": f"import meson\n@meson.workflow(dynamic=True)\ndef mixed():\n{body}"})
+    assert "would not get all files of earlier scripts" in project.error("mesonctl", "run", "flow.py", "--wait")

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from .. import MesonError
 from .._graph.checks.later_reads import Position, is_plain
-from .._graph.flow import Call
+from .._graph.flow import Call, ForEach, parts_in
 from .._graph.placeholders import at_line, user_line
 from .._graph.steps import RESULT, Step
 from .._runtime import context
@@ -68,6 +68,8 @@ class Caller(ABC):
         self._outer_loop = asyncio._get_running_loop()
         self._thread = os.getpid(), threading.get_ident()
         self._calls: list[Pending] = []
+        # The first call whose task was unfinished at the end of its loop, and had never been awaited.
+        self._abandoned: Pending | None = None
         self.failures = tasks.Failures()
         # How often futures have raised each exception, by its address.
         self._raised: Counter[int] = Counter()
@@ -85,7 +87,7 @@ class Caller(ABC):
 
     @abstractmethod
     def warn(self, message: str) -> None:
-        """Reports a difference from plain Python."""
+        """Reports a hint about a result that is right."""
 
     @abstractmethod
     def cancel(self, call: Pending) -> None: ...
@@ -124,7 +126,9 @@ class Caller(ABC):
         """Calls the function, and waits for its calls. Returns its result as JSON. `is_exact`: no graph reads it."""
         thread, is_nested = self._thread[1], self._thread[1] in context.callers
         function = workflow.__wrapped__
-        self._state, self._code = State(function, self.warn), getattr(unwrapped(function)[-1], "__code__", None)
+        self._code = getattr(unwrapped(function)[-1], "__code__", None)
+        if not self.is_format_1:
+            self._state = State(function)
         context.callers[thread], around = self, context.in_local_step.set(False)
         try:
             try:
@@ -152,6 +156,11 @@ class Caller(ABC):
                     f"{call.name}(){call.place} has failed with {type(call.error).__name__}: {call.error}; the "
                     "workflow has never read its future; to ignore a failure, call result() in a `try` block"
                 ) from call.error
+        if self._abandoned:
+            self.refuse(
+                f"cannot end the function: the task with {self._abandoned.name}(){self._abandoned.place} is never "
+                "awaited, so Python would stop it at a random point; await the task, or cancel it"
+            )
         return result
 
     def _warn_about_failures(self) -> None:
@@ -190,8 +199,8 @@ class Caller(ABC):
                 left = [it for it in self.unstarted if inspect.getcoroutinestate(it) == inspect.CORO_CREATED]
                 for coroutine in left:
                     coroutine.close()
-        for start in filter(None, map(self.unstarted.get, left)):
-            start()
+        for forget in filter(None, map(self.unstarted.get, left)):
+            forget()
         return result
 
     def _wait_for_all(self) -> None:
@@ -234,7 +243,8 @@ class Caller(ABC):
                 return self._start(fragment, step, positional, named)
 
         def without_await() -> None:
-            self.warn(f"{step.__name__}(){site.place} is never awaited; it runs, unlike in Python; add `await`")
+            if not self.is_format_1:
+                self.refuse(f"cannot run {step.__name__}(){site.place}: the call is never awaited; add `await`")
             start(site, False)
 
         async def call() -> Any:
@@ -255,11 +265,8 @@ class Caller(ABC):
             # The run waits for all futures.
             return getattr(asyncio.current_task(), "is_left", False)
         is_abandoned = getattr(asyncio.current_task(), "is_abandoned", False)
-        if is_abandoned:
-            self.warn(
-                f"the task with {call.name}(){call.place} is never awaited; its step runs to the end, unlike in "
-                "Python; await the task, or cancel it"
-            )
+        if is_abandoned and not self.is_format_1:
+            self._abandoned = self._abandoned or call
         return is_abandoned
 
     def call_inline(self, workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
@@ -341,9 +348,14 @@ class Caller(ABC):
             return future
         for argument in futures_in(fragment.arguments):
             argument._call.is_read = True
-        if self._inheritance:
-            self._inheritance.add(fragment, Future(self, pending, ()))
-        self._state.check(fragment.calls[0].step, fragment.place)
+        try:
+            if self._inheritance:
+                self._inheritance.add(fragment, Future(self, pending, ()))
+        except MesonError as error:
+            self.refuse(f"cannot call {pending.name}(){pending.place}: {error}")
+        is_loop = any(isinstance(it, ForEach) for it in parts_in(fragment.flow))
+        if not self.is_format_1 and (problem := self._state.problem(fragment.calls[0], is_loop)):
+            self.refuse(f"cannot call {pending.name}(){pending.place}: {problem}")
         self._submit(fragment, result, pending)
         self._calls.append(pending)
         return future

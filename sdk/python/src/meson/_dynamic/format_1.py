@@ -49,6 +49,9 @@ class _OldInheritance(Inheritance):
         _follow_label(fragment.calls[0])
         super().add(fragment, outputs)
 
+    def _refuse(self, problem: str) -> None:
+        """Lets the script run without these files, as the journal of its run has it."""
+
 
 class OldCallees(Callees):
     def inheritance(self) -> Inheritance | None:

@@ -76,6 +76,10 @@ class Here(Caller):
                 raise MesonError(self._refusal) from None
 
     def refuse(self, message: str) -> NoReturn:
+        # The exception ends only this task, and the others may wait for it.
+        if not self._refusal and (loop := asyncio._get_running_loop()):
+            for task in tasks.in_order(loop):
+                task.cancel()
         self._refusal = self._refusal or message
         raise _Refused(message)
 

@@ -5,9 +5,9 @@ Both follow from the program and not from timing, so a replay finds the same one
 
 from __future__ import annotations
 
-import warnings
 from typing import Any
 
+from .. import MesonError
 from .._graph.inheritance import CHOSEN, FILES, MAX_SCRIPTS, ORDER, REMEDY, SAME_MODE, Earlier, hands_on, order
 from .._graph.workdir import is_in_place
 from .._runtime.failures import Cancelled
@@ -26,12 +26,15 @@ class Inheritance:
         self._behind: dict[Pending, frozenset[int]] = {}
 
     def add(self, fragment: Fragment, outputs: Future[Any]) -> None:
-        """Notes a call. If it is a script, adds its inputs."""
+        """Notes a call. If it is a script, adds its inputs.
+
+        Raises:
+            MesonError: The script would lack files that it has in a shell.
+        """
         if is_script(fragment.calls[0].fields):
             mode = is_in_place(fragment.calls[0].fields)
             if CHOSEN in fragment.calls[0].fields and self._modes - {mode}:
-                message = f"the call{fragment.place} does not get all files of earlier scripts; {SAME_MODE}"
-                warnings.warn(message, stacklevel=1)
+                self._refuse(f"it would not get all files of earlier scripts; {SAME_MODE}")
             self._modes.add(mode)
             if mode:
                 return
@@ -41,8 +44,7 @@ class Inheritance:
         for argument in futures_in(fragment.arguments):
             before = _joined(before, self._behind.get(argument._call, before))
         if CHOSEN in call.fields and len(before) > MAX_SCRIPTS:
-            message = f"the call{fragment.place} does not get the files of more than {MAX_SCRIPTS} earlier scripts"
-            warnings.warn(f"{message}; {REMEDY}", stacklevel=1)
+            self._refuse(f"it would not get the files of more than {MAX_SCRIPTS} earlier scripts; {REMEDY}")
         elif CHOSEN in call.fields:
             scripts = [self._scripts[it] for it in sorted(before)]
             # Even without any, so that all calls of a script have the same graph.
@@ -53,6 +55,9 @@ class Inheritance:
             self._behind[outputs._call] = before | {len(self._scripts) - 1}
         else:
             self._behind[outputs._call] = before
+
+    def _refuse(self, problem: str) -> None:
+        raise MesonError(problem)
 
     def see_end(self, call: Pending) -> None:
         """Notes that the function has the result or the exception of a call."""

@@ -339,8 +339,11 @@ class Remote(Caller):
     async def end_of(self, call: Pending) -> None:
         loop = asyncio.get_running_loop()
         if not isinstance(loop, Loop):
-            cause = _OLD_RULES if self.has_old_rules else "its event loop is not that of asyncio.run(); use that"
-            self.warn(f"each `await` of a step blocks all tasks and timeouts of the function, because {cause}")
+            if not self.is_format_1 and (len(asyncio.all_tasks()) > 1 or _has_timers(loop)):
+                self.refuse(
+                    f"cannot await {call.name}(){call.place}: in this event loop, it would block the other tasks and "
+                    "the timeouts; start the loop with asyncio.run()"
+                )
             # Other tasks can start their calls first.
             return await asyncio.sleep(0)
         try:
@@ -458,6 +461,10 @@ class Remote(Caller):
 
     def _decode(self, value: Any) -> Any:
         return self.transfers.read(value)
+
+
+def _has_timers(loop: asyncio.AbstractEventLoop) -> bool:
+    return any(not it.cancelled() for it in getattr(loop, "_scheduled", ()))
 
 
 def _pass_later_uses(nodes: list[dict[str, Any]]) -> None:
