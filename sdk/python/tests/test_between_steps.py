@@ -126,23 +126,6 @@ def test_object_keeps_the_class_of_its_own_folder(project, cache):
     assert 'names="aabb"' in done.stdout, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize(
-    ("top", "body", "call", "warns"),
-    [
-        ("random.seed(1)", "random.random()", "draw.map([1, 2])", True),
-        ("own = random.Random(1)", "own.choice('ab')", "draw(1), draw(2)", True),
-        ("random.seed(1)", "random.random()", "draw(1)", False),
-        ("random.seed(1)", "random.Random(n).random()", "draw.map([1, 2])", False),
-        ("random.seed(1)", "n", "draw.map([1, 2])", False),
-    ],
-)
-def test_seed_that_repeats_numbers_gives_a_warning(project, top, body, call, warns):
-    code = f"import meson, random\n{top}\n@meson.step\ndef draw(n): return {body}\n@meson.workflow\ndef flow(): {call}"
-    project.write({"flow.py": f"{code}\nif __name__ == '__main__': flow.compile()"})
-    done = project.start("python", "flow.py")
-    assert (done.returncode, "flow.py:2: UserWarning: each step" in done.stderr) == (0, warns), done.stderr
-
-
 def test_annotations_need_not_have_values(project):
     code = f"""
         {"from __future__ import annotations" if sys.version_info < (3, 14) else ""}

@@ -133,13 +133,13 @@ class Run:
         return self
 
     def _show_warnings(self, texts: Sequence[str], has_ended: bool) -> None:
-        from .._runtime.warning import announced, warn_user
+        from .._runtime.warning import warn_user
 
         for text in texts:
             # A warning about reuse grows with each step, so only its first and its last form are shown.
             doubt = text.partition(" reused, but ")[2]
             grows = doubt and not has_ended and any(it.endswith(doubt) for it in self._warned)
-            if text not in self._warned and text not in announced and not grows:
+            if text not in self._warned and not grows:
                 self._warned = (*self._warned, text)
                 warn_user(plain(text))
 

@@ -15,7 +15,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from .._runtime.functions import Function, unwrapped
-from .._runtime.warning import announced, warn_user
 from .._shipping import targets
 from .._shipping.bundle import Bundle
 from .._shipping.mentions import Mentions
@@ -23,7 +22,6 @@ from .._shipping.project import UNCACHED
 from .._values import pickles
 from .._values.uploads import Uploads
 from . import flow, in_place, parameters
-from .checks.shared_state import Sides
 from .flow import Call, Recorded
 from .options import missing_defaults
 from .placeholders import Placeholder
@@ -79,9 +77,6 @@ def add_callees(recorded: Recorded, uploads: Uploads, add_workflow: Callable[...
         if workflow.is_dynamic and function:
             flow.recording().is_dynamic = True
             mentions = Mentions(workflow.__wrapped__)
-            for warning in Sides(workflow.__wrapped__).warnings():
-                announced.add(warning)
-                warn_user(warning)
             for step in filter(key_of, mentions.steps):
                 defaults = missing_defaults(workflow.defaults, step._given)
                 first = "value" if step.cached or defaults.get("cache") else UNCACHED

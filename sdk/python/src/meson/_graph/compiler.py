@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from .. import MesonError
 from .._agent.call import module_name
 from .._runtime.functions import is_step, unwrapped
-from .._shipping import installed, left_behind, local_packages, private, seeds, syntax, targets, worktree
+from .._shipping import installed, left_behind, local_packages, private, syntax, targets, worktree
 from .._shipping.bundle import SAME_PACKAGES, Bundle
 from .._shipping.cells import Cells
 from .._shipping.code import describe
@@ -276,7 +276,6 @@ class Compiler:
                 self.bare.append((step, reach))
         # A script behaves as in a shell, and keeps what it writes.
         reaches = [Reach(finder) if is_script(step) else reach for step, reach in zip(steps_of(definition), reaches)]
-        seeds.warn_about_seeds(definition, reaches)
         left_behind.warn_about_files(reaches, project.bundle)
         if self._cells:
             left_behind.warn_about_settings(self._cells.statements(), reaches, "in the notebook")

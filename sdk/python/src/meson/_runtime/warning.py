@@ -5,9 +5,6 @@ import warnings
 
 from . import PACKAGE
 
-# The warnings of submissions, which a waiting client does not repeat.
-announced: set[str] = set()
-
 
 def warn_user(message: str) -> None:
     """Warns at the line of the user that has called Meson."""
