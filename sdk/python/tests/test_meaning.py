@@ -570,10 +570,11 @@ def test_refused_finally_does_not_run(body, tmp_path):
     assert (tmp_path / "flow.py").exists()
 
 
+@pytest.mark.parametrize("is_dynamic", [False, True])
 @pytest.mark.parametrize("how", ["local", "compile"])
-def test_decorator_above_step_is_refused(how, tmp_path):
+def test_decorator_above_step_is_refused(how, is_dynamic, tmp_path):
     text = "import functools, meson\n@functools.cache\n@meson.step\ndef rate(): return 1\n"
-    (tmp_path / "flow.py").write_text(f"{text}@meson.workflow\ndef flow(): return rate()\n")
+    (tmp_path / "flow.py").write_text(f"{text}@meson.workflow(dynamic={is_dynamic})\ndef flow(): return rate()\n")
     with pytest.raises(MesonError, match=r"above @step of rate\(\) in flow.py:2: .*put @step on top"):
         getattr(runpy.run_path(str(tmp_path / "flow.py"))["flow"], how)()
 

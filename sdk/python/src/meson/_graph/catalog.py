@@ -78,6 +78,7 @@ def add_callees(recorded: Recorded, uploads: Uploads, add_workflow: Callable[...
             flow.recording().is_dynamic = True
             mentions = Mentions(workflow.__wrapped__)
             for step in filter(key_of, mentions.steps):
+                targets.refuse_decorators_above(step)
                 defaults = missing_defaults(workflow.defaults, step._given)
                 first = "value" if step.cached or defaults.get("cache") else UNCACHED
                 step = step.with_options(**{**defaults, "cache": True})

@@ -107,6 +107,8 @@ def _refuse_programs(recorded: Recorded) -> None:
             _refuse_programs(call.workflow)
         elif call.is_program and not (call.is_passing or call.is_external or call.run_locally or call.best_of or World.answers(call)) and call.fields["kind"] != "noop":
             raise MesonError(f"cannot run step {call.name}{call.place} with local(): it is not a function; use submit()")
+        elif not call.is_program:
+            targets.refuse_decorators_above(call.step)
 
 
 class _Local:
