@@ -112,8 +112,7 @@ def test_only_a_change_that_matters_fails(tmp_path: Path, body: str, expected: s
             found = "hint" if any("the change is lost" in str(it.message) for it in caught) else "silent"
         except meson.MesonError as error:
             found = "fails" if "the change is lost" in str(error) else str(error)
-    # A dynamic function does not report whether it uses a result.
-    assert found == ("hint" if is_dynamic and "table()" in body else expected)
+    assert found == expected
 
 
 def test_failed_step_keeps_its_model_and_its_result(tmp_path: Path) -> None:

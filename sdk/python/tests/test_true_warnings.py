@@ -183,7 +183,7 @@ def test_change_is_reported_only_if_the_result_differs(tmp_path: Path, how: str,
     result, found = outcome(flow_with(tmp_path, body, f"@workflow(dynamic={is_dynamic})"), how)
     is_same = result == expected or (isinstance(expected, tuple) and result == list(expected))
     assert {"the change is lost" in it for it in found} == (set() if is_same else {True}), (result, expected, found)
-    fails = "model" in body if is_dynamic else not any(it in body for it in _HINTED)
+    fails = not any(it in body for it in _HINTED)
     assert (result is FAILED) == (fails and not is_same)
 
 

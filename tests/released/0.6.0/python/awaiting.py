@@ -17,8 +17,9 @@ async def quote(shop: str, seconds: int) -> str:
 
 
 @step
-def change(values: list[str]) -> None:
+def change(values: list[str]) -> int:
     values.append("lost")
+    return len(values)
 
 
 @workflow(dynamic=True)
@@ -47,7 +48,7 @@ def first() -> list[str]:
         slow.result()
     except concurrent.futures.CancelledError:
         found.append("cancelled")
-    change(found)
+    assert change(found)
     return found
 
 

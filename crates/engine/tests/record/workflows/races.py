@@ -23,9 +23,10 @@ async def hang() -> None:
 
 
 @step
-def change(values: list[str]) -> None:
-    """Causes a warning, because the caller does not get the change."""
+def change(values: list[str]) -> int:
+    """Causes a warning, because the caller does not get the change. Without a used result, it would fail."""
     values.append("lost")
+    return len(values)
 
 
 @step
@@ -42,7 +43,7 @@ async def races(seconds: int = 0) -> str:
         await asyncio.wait_for(hang(), 1)
     except asyncio.TimeoutError:
         values.append("timeout")
-    await change.start(values)
+    assert await change.start(values)
     await asyncio.wait_for(asyncio.sleep(seconds), CENTURY)
     return await publish.start(values)
 

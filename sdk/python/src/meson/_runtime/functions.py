@@ -155,7 +155,7 @@ class Function:
         arguments = {**dict(zip(self.arguments[: self._positional], positional)), **named}
         arguments.update(zip(self.stars, [positional[self._positional :], named]))
         check = watch_arguments(self.name, self.code, given, arguments, used_again)
-        return lambda result: check(result, self._returns_value and result is None and not self.is_exact)
+        return lambda result: check(result, self._returns_value and result is None)
 
     def outputs(self, result: Any, declared: list[str], is_written: Callable[[str], bool]) -> dict[str, object]:
         """Returns the outputs in a result. `is_written` tells whether the function has written one itself."""

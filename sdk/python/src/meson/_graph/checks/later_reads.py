@@ -11,10 +11,12 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property, lru_cache
-from itertools import islice
+from inspect import CO_COROUTINE
+from itertools import dropwhile, islice, takewhile
 from types import CodeType, FrameType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
+from ..._runtime import PACKAGE
 from ..._runtime.functions import is_step
 from ..._values.encoding import Pickle
 from ..._values.forms import Unknown, is_a
@@ -31,6 +33,7 @@ _MAX_OPERATIONS = 5_000
 _PLAIN = frozenset({type(None), bool, int, float, complex, str, bytes})
 _JUMPS = {*dis.hasjrel, *dis.hasjabs}
 _ENDS = ("RETURN_VALUE", "RETURN_CONST", "RAISE_VARARGS", "RERAISE", "JUMP_FORWARD", "JUMP_BACKWARD", "JUMP_ABSOLUTE")
+_AWAITING = ("GET_AWAITABLE", "SEND", "YIELD_", "RESUME", "JUMP_BACKWARD_NO_INTERRUPT", "CLEANUP_THROW", "END_SEND")
 
 
 class Read(NamedTuple):
@@ -190,6 +193,21 @@ def _reads(code: CodeType, offset: int, variable: str, path: Path) -> list[tuple
     return [*found.items()]
 
 
+@lru_cache(maxsize=4096)
+def _use_of_result(code: CodeType, offset: int) -> str:
+    """Returns what a function does with the result of a call: `drop`, `return` or `use`."""
+    operations, offsets = _operations(code)
+    is_awaited = False
+    for it in operations[bisect_right(offsets, offset) :]:
+        is_unread = it.name == "STORE" and it.value in code.co_varnames and it.value not in _names(code)
+        if it.name == "POP_TOP" or (is_unread and "locals" not in code.co_names):
+            return "drop"
+        is_awaited = is_awaited or it.name == "GET_AWAITABLE"
+        if not (is_awaited and (it.name.startswith(_AWAITING) or (it.name, it.value) == ("LOAD_CONST", None))):
+            return "return" if it.name == "RETURN_VALUE" and not code.co_flags & CO_COROUTINE else "use"
+    return "use"
+
+
 class Position:
     """The running functions of a workflow, with their next instructions and their variables."""
 
@@ -207,6 +225,14 @@ class Position:
                 stack.append(waiting)
                 main = main.cr_await
         self._functions = [(it.f_code, it.f_lasti, _variables(it)) for it in stack if frames.is_of_user(it.f_globals)]
+        # A library between two functions, like an optimizer, may use a returned value.
+        callers = dropwhile(lambda it: it.f_code.co_filename.startswith(PACKAGE), stack)
+        self._direct = len([*takewhile(lambda it: frames.is_of_user(it.f_globals), callers)])
+
+    def drops_result(self) -> bool:
+        """Returns whether no code can use the result of the current call."""
+        uses = (_use_of_result(code, offset) for code, offset, _ in self._functions[: self._direct])
+        return next((it for it in uses if it != "return"), "use") == "drop"
 
     def reads(self, value: object) -> Iterator[Read]:
         """Returns the later reads of a value and of its parts. The flow of a graph has those of placeholders."""

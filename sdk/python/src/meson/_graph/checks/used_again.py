@@ -48,6 +48,7 @@ def _arguments(call: Call, real: Callable[[Any], object] = lambda it: it) -> Ite
 
 def note_reads(call: Call, position: Position, real: Callable[[Any], object]) -> None:
     """Notes the later reads of a dynamic function. `real` returns the future that a placeholder stands for."""
+    call.is_result_used = "search" in call.fields or not position.drops_result()
     for name, value, depth in _arguments(call, real):
         for read in position.reads(value):
             _add(call, name, read.path[depth:], f"{os.path.basename(read.file)}:{read.line}")
