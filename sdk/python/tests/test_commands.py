@@ -134,7 +134,7 @@ def test_all_clients_filter_by_the_flags_of_a_long_command(project):
     assert [it["params.lr"] for it in meson.list_runs("flagged", where="params.lr < 0.1").rows()] == ["1e-2"]
 
 
-def test_schedule_keeps_its_variables_and_names_its_successor(project):
+def test_schedule_keeps_its_variables(project):
     publish = "--name=shared", "--in-place", "--", "sh", "-c", "echo $TARGET >>targets"
     assert not project.start("mesonctl", "run", "--schedule=0 6 1 6 *", *publish, TARGET="production").stderr
     trial = project.run("mesonctl", "run", "--key=k", "--detach", *publish, TARGET="scratch")
@@ -144,8 +144,18 @@ def test_schedule_keeps_its_variables_and_names_its_successor(project):
     for body in {}, {"variables_of": trial}:
         meson.Run(Client().post("/v1/workflows/shared/runs", body)["id"]).wait(show=False)
     assert (project.folder / "targets").read_text().splitlines() == ["scratch", "by hand", "production", "scratch"]
-    other = project.start("mesonctl", "run", "--schedule=0 6 1 6 *", *publish[:-1], "true").stderr
-    assert "replaces the deployment `sh -c 'echo $TARGET >>targets'` of shared" in other
+
+
+def test_schedule_is_replaced_only_under_a_stated_name(project):
+    def schedule(*words):
+        return project.start("mesonctl", "run", "--schedule=0 6 1 6 *", *words)
+
+    assert [schedule("--", "echo", "first").returncode for _ in range(2)] == [0, 0]
+    other = schedule("--", "echo", "second")
+    assert other.returncode == 2 and "would replace the deployment `echo first`" in other.stderr
+    name = other.stderr.split("--name ")[1].split(";")[0]
+    stated = schedule("--name", name, "--", "echo", "second")
+    assert (stated.returncode, stated.stderr) == (0, "")
 
 
 def test_called_workflow_gets_the_variables_of_its_caller(project):

@@ -369,7 +369,7 @@ fn bad_input_gets_its_cause() {
     let id = apart.submit(&step(
         "hive(query = 'SELECT concat(1, chr(9), 2) AS pair', outputs = ['rows'], conf = {'spark.master': 'local'}",
     ));
-    let status = apart.ends(&id, "succeeded").to_string();
+    let status = apart.ends(&id, "failed").to_string();
     assert!(status.contains("different numbers of columns"), "{status}");
 
     let shared = apart.spark().shared.clone();

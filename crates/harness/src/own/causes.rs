@@ -4,7 +4,7 @@ use super::compare::{Comparison, Evidence};
 use super::stored::Lines;
 use crate::history::verdicts::Reaction;
 
-pub(super) const REPLAY: &str = "a dynamic function runs again after a fault, and must make the same calls; read clocks, random numbers and \
+pub(super) const REPLAY: &str = "a dynamic function runs again after a fault, and must make the same calls; read random numbers and \
     outside data in a step";
 pub(super) const REPEATABLE: &str = "a step can run again after any part of its work; make it safe to repeat, and let it end if its \
     checkpoint has all the work";

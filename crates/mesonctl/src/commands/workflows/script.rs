@@ -126,14 +126,13 @@ pub(crate) async fn run(
         let note = facts.tags.remove("command").unwrap_or_default();
         let name = compiled.definition.name.clone();
         let replaced = deployed_note(client, &name).await?.filter(|it| *it != note);
-        registry::register(client, compiled, note, options.json).await?;
-        if let Some(old) = replaced {
+        if let Some(old) = replaced.filter(|_| args.name.is_none()) {
             let old = format!(" `{}`", old.replace(char::is_control, " ")).replace(" ``", "");
-            eprintln!(
-                "warning: this replaces the deployment{old} of {name}; to schedule both, give each its own --name"
-            );
+            return Err(Failure::input(format!(
+                "cannot schedule the command: it would replace the deployment{old}; to do that, add --name {name}; to keep both, choose another name"
+            )));
         }
-        return Ok(());
+        return registry::register(client, compiled, note, options.json).await;
     }
     // The last tag with a name counts, so those of the user come last.
     options.tags = facts.tags.into_iter().chain(options.tags).collect();
