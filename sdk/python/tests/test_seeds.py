@@ -65,6 +65,12 @@ def test_single_steps_and_gangs_keep_the_seed(flow: Flow, body: str, options: st
     assert {it[0] for it in flow(body, options, is_dynamic=is_dynamic).submit().result} == {_FIRST}
 
 
+def test_trials_keep_the_seed(flow: Flow) -> None:
+    top = f"{_SEEDED}\ndef numbers():\n    assert random.random() == {_FIRST}\n"
+    run = flow("draw.search({'n': [1, 2, 3]}, minimize='loss', max_failures=0)", top=top).submit()
+    assert run.wait(show=False).state == "succeeded"
+
+
 def test_warm_process_without_a_seed_repeats_no_numbers(flow: Flow) -> None:
     top = _SEEDED.replace("np.random.seed(1)", "").replace("(1)", "()")
     workflow = flow("return draw.map([1], max_parallel=1)", "warm=True", top)
