@@ -567,6 +567,7 @@ class ProcessOptions(TypedDict):
     one_log: NotRequired[bool]
     read_only_inputs: NotRequired[bool]
     resumes: NotRequired[bool]
+    stops_at_failure: NotRequired[bool]
     unobserved: NotRequired[bool]
     warm: NotRequired[bool]
 
@@ -1981,7 +1982,7 @@ class Step(TypedDict):
     produces: NotRequired[list[ProducedArtifact]]
     regions: NotRequired[list[str]]
     resources: NotRequired[Resources]
-    retries: NotRequired[int]
+    retries: NotRequired[Optional[int]]
     retry_delay: NotRequired[Optional[Duration]]
     search: NotRequired[Optional[Search]]
     secrets: NotRequired[dict[str, str]]
