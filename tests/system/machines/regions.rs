@@ -214,7 +214,9 @@ fn lose_majority(world: &mut World) -> Vec<String> {
     hosts[1..].iter().for_each(|it| world.join_slurm(it));
     let listed = "--hosts us=us-1,us-2 --hosts asia=asia-1";
     let add = add.replace("--hosts node-1,node-2,node-3", listed);
-    world.types(&adapted(&add, hosts));
+    let add = adapted(&add, hosts);
+    let (prepare, installs) = add.split_once('\n').unwrap();
+    assert_eq!(world.follow(&world.types(prepare)), installs);
     let mut runs = world.end_load(&LEFT);
     runs.retain(|it| !doubtful.contains(it));
     let shape = world.types("mesonctl cluster shape");

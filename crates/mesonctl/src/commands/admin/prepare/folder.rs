@@ -222,9 +222,12 @@ impl Folder {
             }
         }
         // A restart is only safe when the new machines work.
-        outcome
-            .install
-            .sort_by_key(|it| self.machines.contains_key(&it.file));
+        let is_known = |it: &Machine| {
+            self.machines
+                .get(&it.file)
+                .is_some_and(|file| file.node == it.node)
+        };
+        outcome.install.sort_by_key(is_known);
         Ok(())
     }
 
