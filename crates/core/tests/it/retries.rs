@@ -410,7 +410,7 @@ fn exit_code_is_read_from_the_message_only_without_a_cause() {
 }
 
 #[test]
-fn step_without_retries_is_repeated_only_after_a_failure_from_outside() {
+fn own_error_is_not_retried_unasked() {
     use meson_core::run::FailureCause::{Exit, Other, Signal};
     for (cause, resumes, attempts) in [
         (Exit(1), false, 1),
