@@ -233,6 +233,7 @@ time.sleep(600)
 "#;
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "prints a duration")]
 fn node_whose_mount_hangs_hands_its_work_over() {
     let Some(fleet) = Fleet::installed(name) else {
         return;

@@ -126,6 +126,7 @@ workflow(name = 'note-{region}', flow = write, region = '{region}', replication 
 
     /// Shows the operator's terminal in the output of the test.
     #[track_caller]
+    #[expect(clippy::disallowed_methods, reason = "prints a duration")]
     pub(super) fn types(&self, lines: &str) -> String {
         let line = |it: &str| {
             let (began, printed) = (std::time::Instant::now(), self.fleet.types(it));
