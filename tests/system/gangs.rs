@@ -56,7 +56,7 @@ train = command(
     outputs = ["rank"], produces = artifact("model", id = "m"),
     resources = {{"cpus": 1, "mem": "64m"}}, gang = gang(3),
 )
-after = command(run = "test ${{{{ train.rank }}}} = 0 && test -f $MESON_INPUT_MODEL && env | grep -c MESON_GANG; true", inputs = {{"model": train.model}})
+after = command(run = "test ${{{{ train.rank }}}} = 0 && test -f $MESON_INPUT_MODEL && ! env | grep MESON_GANG", inputs = {{"model": train.model}})
 workflow(name = "gang", flow = start >> train >> after >> end)
 "#,
         writes = writes(&file)
