@@ -16,7 +16,7 @@ fn rebuilt_machines_join_a_recovered_node_with_their_old_names() {
         fleet.machines.get_mut(*lost).unwrap().wipe().unwrap();
     }
     let dry_run = recover.replace("install", "install --dry-run");
-    assert!(fleet.types(&dry_run).contains("would stop the node"));
+    fleet.awaits(dry_run.trim(), "would stop the node");
     fleet.types(&recover);
     assert!(!fleet.types(&recover).contains("stop the node"));
 

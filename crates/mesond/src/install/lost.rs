@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use meson_engine::error::listed;
-use meson_protocol::api::{ClusterShape, ClusterView, Group, ShapePlan, ShapeView};
+use meson_protocol::api::{ClusterShape, ClusterView, Group, ShapePlan, ShapeView, ShardView};
 use reqwest::Method;
 use tokio::time::{Instant, sleep};
 
@@ -34,7 +34,7 @@ pub(super) async fn give_up(node: &Node<'_>, lost: &[u64], next: &Path) -> anyho
     if let Some(alive) = members.find(|it| lost.contains(&it.id) && it.state != "down") {
         let id = alive.id;
         return Err(refusal(format!(
-            "node {id} is running; take it out of --lost"
+            "node {id} is running; take it out of --lost, or wait some seconds if it has just failed"
         )));
     }
     if let Some(other) = view.as_ref().and_then(|it| witness(it, lost, nodes.own)) {
@@ -68,9 +68,13 @@ pub(super) async fn give_up(node: &Node<'_>, lost: &[u64], next: &Path) -> anyho
     Ok(())
 }
 
+/// Includes a shard whose leader has not yet noticed the loss of its majority.
 fn leaderless(view: &ClusterView, lost: &[u64]) -> Vec<u16> {
-    let shards = view.shards.iter();
-    let shards = shards.filter(|it| it.leader.is_none_or(|it| lost.contains(&it)));
+    let works = |it: &ShardView| {
+        let left = it.replicas.iter().filter(|it| !lost.contains(it));
+        it.leader.is_some_and(|it| !lost.contains(&it)) && left.count() * 2 > it.replicas.len()
+    };
+    let shards = view.shards.iter().filter(|it| !works(it));
     shards.map(|it| it.id).collect()
 }
 
