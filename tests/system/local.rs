@@ -102,8 +102,5 @@ wait
         .current_dir(&folder)
         .env("PATH", path());
     let text = text(&shell.output().unwrap());
-    assert!(
-        text.contains("got GPU-a2") && text.contains("got GPU-a3"),
-        "{text}"
-    );
+    assert!(text.contains("got 2") && text.contains("got 3"), "{text}");
 }

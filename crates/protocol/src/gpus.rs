@@ -9,7 +9,8 @@ pub const VISIBLE: &str = "CUDA_VISIBLE_DEVICES";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gpu {
-    index: String,
+    /// Its number in the order of the PCI bus.
+    pub index: String,
     pub uuid: String,
     /// `None` if the GPU does not measure it.
     pub busy_percent: Option<u64>,

@@ -22,6 +22,9 @@ use crate::settings::Settings;
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const FIRST_SAMPLE: Duration = Duration::from_millis(500);
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
+/// With this value, CUDA numbers the GPUs as `nvidia-smi` does.
+const BY_BUS: &str = "PCI_BUS_ID";
+const ORDER: &str = "CUDA_DEVICE_ORDER";
 const SHARED: &str =
     "another step uses the same GPU, because the agent offers more GPUs than it has";
 const NOT_FOUND: &str = "cannot choose the GPUs of this step, so another step may use the same ones: nvidia-smi lists too \
@@ -60,7 +63,7 @@ impl Claim {
                 ..Self::default()
             };
         }
-        let all = all.iter().map(|it| it.uuid.clone());
+        let (listed, all) = (&all, all.iter().map(|it| it.uuid.clone()));
         if settings.is_job {
             let uuids = all.take(count).collect();
             return Self {
@@ -75,7 +78,13 @@ impl Claim {
         let warning = (!busy.is_empty()).then_some(SHARED);
         uuids.extend(busy);
         if !is_container {
-            let names = ResolvedText(vec![Piece::Text(uuids.join(","))]);
+            // Some libraries accept only numbers. With another order, they would name other GPUs.
+            let text = |it: &str| ResolvedText(vec![Piece::Text(it.to_owned())]);
+            let order = spec.env.entry(ORDER.to_owned()).or_insert(text(BY_BUS));
+            let has_numbers = *order == text(BY_BUS);
+            let chosen = listed.iter().filter(|it| uuids.contains(&it.uuid));
+            let names = chosen.map(|it| if has_numbers { &*it.index } else { &*it.uuid });
+            let names = text(&Vec::from_iter(names).join(","));
             spec.env.insert(VISIBLE.to_owned(), names);
         }
         Self {

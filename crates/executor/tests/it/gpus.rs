@@ -39,7 +39,7 @@ fn with_gpus(task: &str, script: &str, gpus: u32) -> TaskPayload {
 async fn hold(agent: &Agent, task: &str, gpus: u32) -> String {
     agent.launch(&with_gpus(
         task,
-        "echo $CUDA_VISIBLE_DEVICES > gpus; sleep 600",
+        "echo $CUDA_DEVICE_ORDER $CUDA_VISIBLE_DEVICES > gpus; sleep 600",
         gpus,
     ));
     let file = agent.sandbox.join("tasks").join(task).join("work/gpus");
@@ -61,12 +61,12 @@ async fn steps_of_two_executors_get_different_gpus() {
         agent(machine.path(), "0,1").await,
         agent(machine.path(), "0,1").await,
     );
-    assert_eq!(hold(&one, "r-1.a.1", 1).await, "GPU-aa");
-    assert_eq!(hold(&two, "r-1.b.1", 1).await, "GPU-bb");
+    assert_eq!(hold(&one, "r-1.a.1", 1).await, "PCI_BUS_ID 0");
+    assert_eq!(hold(&two, "r-1.b.1", 1).await, "PCI_BUS_ID 1");
     for (agent, task) in [(&one, "r-1.a.1"), (&two, "r-1.b.1")] {
         agent.stop(task, Duration::ZERO).await;
     }
-    assert_eq!(hold(&two, "r-1.c.1", 2).await, "GPU-aa,GPU-bb");
+    assert_eq!(hold(&two, "r-1.c.1", 2).await, "PCI_BUS_ID 0,1");
 }
 
 #[tokio::test]
