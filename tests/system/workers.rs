@@ -15,7 +15,7 @@ fn sweep(dev: &Dev, task: &str) -> Value {
     let file = format!(
         r#"
 each = command(
-    outputs = ["n", "task"], env = {{"OWN": "${{{{ n }}}}"}},
+    retries = 1, outputs = ["n", "task"], env = {{"OWN": "${{{{ n }}}}"}},
     run = """
 if [ $OWN = 5 ] && [ $MESON_ATTEMPT = 1 ]; then exit 3; fi
 echo log of $OWN; echo n=$OWN >> $MESON_OUTPUT; echo task=\\"t$({task})\\" >> $MESON_OUTPUT""",

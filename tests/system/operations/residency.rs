@@ -42,7 +42,7 @@ call  = run_workflow("inner.star", params = {"mark": mark})
 
 const INNER: &str = r#"
 mark = param()
-say  = command(outputs = ["value"], run = """
+say  = command(retries = 1, outputs = ["value"], run = """
     m=${MESON_PARAM_MARK%-parameter}
     [ $MESON_ATTEMPT -gt 1 ] || { echo $m-failure >&2; exit 1; }
     echo "value=\\"$m-called\\"" >> $MESON_OUTPUT

@@ -14,7 +14,7 @@ fit = command(
 )
 quick = command(run = "true")
 slow = command(run = "sleep 600")
-flaky = command(run = "test $MESON_ATTEMPT -ge 2")
+flaky = command(run = "test $MESON_ATTEMPT -ge 2", retries = 2)
 check = command(run = "echo rounds=${{ round }} >> $MESON_OUTPUT", outputs = ["rounds"])
 read = command(run = "cat $MESON_INPUT_MODEL $MESON_INPUT_TABLES/part.csv", inputs = {"model": split.model, "tables": split.tables})
 never = noop()

@@ -1,6 +1,7 @@
 """A command that leaves a trace of each of its executions, outside of everything that Meson knows of."""
 
-_TRACE = """trace() { [ ${MESON_GANG_RANK:-0} -gt 0 ] || echo "$1 $(date +%s%3N) $MESON_RUN $MESON_STEP ${MESON_ITERATION:--} $MESON_ATTEMPT" >> "$MESON_PARAM_TRACES"; }
+_TRACE = """set +e
+trace() { [ ${MESON_GANG_RANK:-0} -gt 0 ] || echo "$1 $(date +%s%3N) $MESON_RUN $MESON_STEP ${MESON_ITERATION:--} $MESON_ATTEMPT" >> "$MESON_PARAM_TRACES"; }
 trace start
 ( BODY )
 code=$?
