@@ -141,8 +141,8 @@ def test_results_from_the_released_client_are_reused(project, released, tmp_path
     first, second, third = run_with(released), run_with(PACKAGE), run_with(PACKAGE)
     assert first.keys() == second.keys()
     assert all(first.values())
-    # The release has stored a tuple and a list alike, so these results miss once.
-    assert [name for name, attempts in second.items() if attempts] == ["pair", "fit", "concat"]
+    # The release has stored a tuple and a list alike, and its shell has ignored failures, so these results miss once.
+    assert [name for name, attempts in second.items() if attempts] == ["pair", "fit", "concat", "command_2"]
     assert [name for name, attempts in third.items() if attempts] == ["concat"]
 
 

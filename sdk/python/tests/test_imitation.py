@@ -43,7 +43,7 @@ def test_retry_continues_from_the_committed_checkpoint(both):
 def test_exception_of_the_last_attempt_is_raised(kind, attempts):
     errors = []
 
-    @step
+    @step(retries=2)
     def fail(items):
         errors.append(kind(items.pop()))
         raise errors[-1]

@@ -91,7 +91,10 @@ fn step_of(mut fields: Value) -> Step {
 
 /// Returns a definition whose step has these fields, without any conversion.
 fn json_of(fields: &Value, format: u16) -> Value {
-    let mut definition = json!(Flow::Step(Box::new(step_of(fields.clone()))).define());
+    let mut step = step_of(fields.clone());
+    // Release 0.6 always writes them.
+    step.retries = Some(2);
+    let mut definition = json!(Flow::Step(Box::new(step)).define());
     definition["format"] = json!(format);
     definition
 }
@@ -118,6 +121,16 @@ fn folder_that_a_user_has_written_stays_a_variable() {
         read(json_of(&old, FORMAT_1)).nodes,
         read(json_of(&old, FORMAT)).nodes
     );
+}
+
+#[test]
+fn only_format_1_has_retries_without_stating_them() {
+    for (format, expected) in [(FORMAT_1, Some(2)), (FORMAT, None)] {
+        let mut json = json_of(&json!({"kind": "noop"}), format);
+        let step = json["nodes"][0]["kind"]["step"].as_object_mut().unwrap();
+        step.remove("retries").unwrap();
+        assert_eq!(read(json).step_named("a").unwrap().1.retries, expected);
+    }
 }
 
 #[test]
