@@ -258,11 +258,17 @@ fn node_whose_mount_hangs_hands_its_work_over() {
         ),
     );
     let (hung, seconds) = (std::time::Instant::now(), DEADLINE.as_secs());
-    fleet.types(&format!("timeout {seconds} mesonctl run note.star --wait"));
-    eprintln!(
-        "a run has ended {:.1?} after the mount has hung",
-        hung.elapsed()
-    );
+    let plain = "workflow(name = 'plain', flow = command(name = 'a', run = 'true'))";
+    fs::write(fleet.on("laptop").file("plain.star"), plain).unwrap();
+    let files = ["plain.star", "note.star"];
+    let runs = files.map(|it| run(fleet.on("laptop"), &format!("mesonctl run {it}")));
+    for (file, id) in files.iter().zip(runs) {
+        fleet.types(&format!("timeout {seconds} mesonctl status {id} --watch"));
+        eprintln!(
+            "{file} ends {:.1?} after the mount has hung",
+            hung.elapsed()
+        );
+    }
     fleet.awaits(
         &format!("{} https://{other}:7070/health", fleet.curl()),
         &LACKS.replace('1', &number.to_string()),
