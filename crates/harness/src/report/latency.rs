@@ -59,7 +59,8 @@ pub fn standstill(history: &History) -> Standstill {
     }
     let (mut events, mut starts) = (Vec::new(), Vec::new());
     for (at, kind, nodes) in history.faults() {
-        if kind != FaultKind::Kill {
+        let regions = history.nodes.iter().map(|it| (it.id, it.region.as_str()));
+        if kind != FaultKind::Kill || takes_a_region(&Vec::from_iter(regions), nodes) {
             continue;
         }
         let leaders = leaders_at(history, at);
@@ -86,6 +87,14 @@ pub fn standstill(history: &History) -> Standstill {
         next_event: Distribution::of(events),
         next_launch: Distribution::of(starts),
     }
+}
+
+/// Returns whether one of several regions loses all its nodes. Its runs then wait for its pool, for `[failover] after_ms` or
+/// until it returns, and not for a coordinator.
+fn takes_a_region(regions: &[(u64, &str)], killed: &[u64]) -> bool {
+    let (lost, left): (Vec<_>, Vec<_>) = regions.iter().partition(|it| killed.contains(&it.0));
+    let is_gone = |region| left.iter().all(|it: &&(u64, &str)| it.1 != region);
+    !left.is_empty() && lost.iter().any(|it| is_gone(it.1))
 }
 
 /// Returns the leader of each shard at this time, as far as it was seen.
@@ -132,6 +141,14 @@ mod tests {
             assert_eq!(millis(&Timestamp(time).to_rfc3339()), Some(time));
         }
         assert_eq!(millis("yesterday"), None);
+    }
+
+    #[test]
+    fn loss_of_a_region_is_no_failover_of_a_coordinator() {
+        let regions = [(1, "eu"), (2, "eu"), (3, "us")];
+        let kills: [&[u64]; 4] = [&[1], &[1, 2], &[3], &[1, 2, 3]];
+        let found = kills.map(|it| takes_a_region(&regions, it));
+        assert_eq!(found, [false, true, true, false]);
     }
 
     #[test]
