@@ -35,9 +35,23 @@ pub(crate) struct Forwarder(Mutex<Option<(Option<String>, Client)>>);
 
 /// Returns the node that should answer a request, with its URL. `None`: this one should.
 pub(crate) fn target(engine: &Engine, request: &HttpRequest) -> Option<(NodeId, String)> {
-    let (target, path) = (engine.stand_in()?, request.path());
+    engine.stand_in().filter(|_| can_pass(request))
+}
+
+pub(crate) fn can_pass(request: &HttpRequest) -> bool {
+    let path = request.path();
     let is_own = !path.starts_with("/v1/") || OWN.iter().any(|it| path.starts_with(it));
-    (!is_own && !request.headers().contains_key(FORWARDED_HEADER)).then_some(target)
+    !is_own && !request.headers().contains_key(FORWARDED_HEADER)
+}
+
+/// Completes when another node must answer. A request that has begun before may wait for a mount that hangs.
+pub(crate) async fn handed_over(engine: &Engine) -> Refusal {
+    while engine.stand_in().is_none() {
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    let message = "this coordinator has lost a store during the request";
+    let status = StatusCode::SERVICE_UNAVAILABLE;
+    Refusal::new(status, "store_unavailable", message, "repeat the request")
 }
 
 impl Forwarder {

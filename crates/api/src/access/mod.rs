@@ -221,6 +221,9 @@ pub(crate) async fn authorize(
     }
     let is_audited = !matches!(permission, Permission::Task | Permission::Public);
     let changes = !request.method().is_safe() && is_audited;
+    // Executors repeat their requests, and so do clients that only read.
+    let is_repeated = request.method().is_safe() || matches!(permission, Permission::Task);
+    let may_end = is_repeated && forward::can_pass(request.request());
     let pending = access.audit.as_ref().filter(|_| changes);
     let pending = pending.map(|log| {
         log.begin(
@@ -255,7 +258,11 @@ pub(crate) async fn authorize(
         }
         Ok::<_, actix_web::Error>(response)
     };
-    let outcome = outcome.await;
+    let outcome = tokio::select! {
+        biased;
+        outcome = outcome => outcome,
+        refusal = forward::handed_over(&options.engine), if may_end => Err(refusal.into()),
+    };
     if let Some(pending) = pending {
         let (status, created) = match &outcome {
             Ok(response) => {
