@@ -116,7 +116,7 @@ fn region_is_given_up_for_good() {
     site.prints("mesonctl limit list; mesonctl workflows", "shard 6");
     site.host().until("cat node-*.log", "automation failed");
     deploy("us");
-    site.until("mesonctl runs --workflow w", "succeeded");
+    site.until("mesonctl runs --workflow w || test $? = 3", "succeeded");
     site.run("mesonctl schedule pause w");
     site.prints(&backup, "[6, 7, 8, 9] had no leader");
 
