@@ -5,7 +5,7 @@ use std::fs;
 use meson_tests::{DEADLINE, wait_for};
 
 use super::fleet::{Fleet, NODES, blocks, name};
-use super::run;
+use super::{run, until};
 
 const CHECK: &str = "ssh root@node-1 mesond check --config /etc/meson/cluster.toml --node 1";
 const LACKS: &str = "node 1 does not see the cluster's [store]";
@@ -257,6 +257,7 @@ fn node_whose_mount_hangs_hands_its_work_over() {
             "test -e /dev/fuse || mknod /dev/fuse c 10 229; systemd-run --unit hang python3 $PWD/hang.py {shared}"
         ),
     );
+    until(node, "grep -q ^silent /proc/mounts");
     let (hung, seconds) = (std::time::Instant::now(), DEADLINE.as_secs());
     let plain = "workflow(name = 'plain', flow = command(name = 'a', run = 'true'))";
     fs::write(fleet.on("laptop").file("plain.star"), plain).unwrap();
