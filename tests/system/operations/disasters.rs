@@ -89,11 +89,9 @@ fn recovery_uses_the_most_complete_survivor() {
 }
 
 /// Edits the configuration as step 2 of the runbook says.
-const WITHOUT_EU: &str = r#"python3 -c '
-import re
-tables = re.split(r"(?m)^(?=\[)", open("cluster.toml").read())
-kept = [it for it in tables if not re.search(r"region = \"eu\"|^\[store.eu\]", it)]
-open("cluster.toml", "w").write("".join(kept).replace("home = \"eu\"", "home = \"us\""))'"#;
+const WITHOUT_EU: &str = r#"perl -0pi -e '
+$_ = join "", grep { !/region = "eu"|^\[store.eu\]/ } split /^(?=\[)/m;
+s/home = "eu"/home = "us"/g' cluster.toml"#;
 
 #[test]
 fn region_is_given_up_for_good() {
