@@ -76,34 +76,37 @@ def write(encoder: Encoder, value: Any) -> dict[str, Any] | None:
 
 
 def _write_table(library: str, table: Any, path: str) -> dict[str, Any]:
-    """Returns what the file does not keep."""
+    """Returns what the file does not keep.
+
+    A sample is read from `path` first. A thread of Arrow would release a `BytesIO` later, and abort an ending process.
+    """
     if library == "polars":
         table.write_parquet(path)
         return {}
     if library == "pyarrow":
         parquet = import_module("pyarrow.parquet")
-        sample = io.BytesIO()
-        parquet.write_table(table.slice(0, 1), sample)
+        parquet.write_table(table.slice(0, 1), path)
         # Raises for a table that the next step could not read.
-        parquet.read_table(sample).cast(table.schema)
+        parquet.read_table(path).cast(table.schema)
         parquet.write_table(table, path)
         return {} if parquet.read_schema(path).equals(table.schema) else {"schema": table.schema}
     with warnings.catch_warnings():
         # They describe the losses that the note repairs.
         warnings.simplefilter("ignore")
         frame = table.to_frame(str(table.name)) if table.ndim == 1 else table
+        found = _differences(frame, path)
         frame.to_parquet(path)
-        found = _differences(frame)
         if not table.flags.allows_duplicate_labels:
             found["unique"] = True
         return {**found, **({"series": table.name} if table.ndim == 1 else {})}
 
 
-def _differences(table: Any) -> dict[str, Any]:
+def _differences(table: Any, path: str) -> dict[str, Any]:
     """Finds the losses with the first row. `_depends_on_rows` names the columns for which this is not enough."""
     pandas = sys.modules["pandas"]
     sample = table.iloc[:1]
-    read = pandas.read_parquet(io.BytesIO(sample.to_parquet()))
+    sample.to_parquet(path)
+    read = pandas.read_parquet(path)
     found: dict[str, Any] = {}
     if not _is_same(read.columns, table.columns):
         found["columns"] = table.columns
