@@ -247,7 +247,10 @@ fn restore(world: &mut World) -> Vec<String> {
     let later = world.acknowledged();
     world.fleet.rebuild(&hosts);
     hosts.into_iter().for_each(|it| world.join_slurm(it));
-    world.types(&adapted(&commands, hosts));
+    let commands = adapted(&commands, hosts);
+    // The operator begins again after the first machine.
+    world.types(&Vec::from_iter(commands.lines().take(2)).join("\n"));
+    world.types(&commands);
     runs.extend(world.end_load(&LEFT).split_off(later.len()));
     runs
 }

@@ -133,9 +133,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         host.note_new_program(&program);
     }
 
-    let running = submitters.start_for_check(&program, options.dry_run)?;
-    let tried = try_files(&mut host, &file, (&program, &layout.data), &options).await;
-    drop(running);
+    let paths = (&*program, &*layout.data);
+    let tried = try_files(&mut host, &file, paths, &submitters, &options).await;
     if !options.dry_run {
         let _ = std::fs::remove_file(installed(NEXT));
     }
@@ -171,6 +170,7 @@ async fn try_files(
     host: &mut Host,
     file: &MachineFile,
     (program, data): (&Path, &Path),
+    submitters: &Submitters<'_>,
     options: &Options,
 ) -> anyhow::Result<()> {
     for (name, text) in file.files.iter().filter(|(name, _)| *name != CONFIGURATION) {
@@ -204,6 +204,8 @@ async fn try_files(
     if options.dry_run {
         return Ok(());
     }
+    // A stop of the node has also stopped its submitters.
+    let running = submitters.start_for_check(program)?;
     let mut check = host.command(program);
     check
         .args(["check", "--node", &file.node.to_string(), "--config"])
@@ -214,6 +216,7 @@ async fn try_files(
         .args((!options.new_store).then_some("--same-stores"))
         .args(keeps_places.then_some("--same-places"))
         .status();
+    drop(running);
     if !checked.context("cannot run `mesond check`")?.success() {
         return Err(refusal(
             "its check has failed, so no setting was changed; mend the problems above, and repeat this command",

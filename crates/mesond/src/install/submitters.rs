@@ -73,11 +73,7 @@ impl<'a> Submitters<'a> {
     }
 
     /// Starts those that do not run, because `mesond check` needs them before there is a unit.
-    pub(super) fn start_for_check(
-        &self,
-        program: &Path,
-        is_dry: bool,
-    ) -> anyhow::Result<Vec<Running>> {
+    pub(super) fn start_for_check(&self, program: &Path) -> anyhow::Result<Vec<Running>> {
         let start = |user| {
             let mut command = command_of(Some(user), program);
             command.args(["submitter", "--for", self.coordinator]);
@@ -89,6 +85,6 @@ impl<'a> Submitters<'a> {
             let _ = child.stdout.as_mut().map(|it| it.read(&mut [0]));
             Ok(Running(child))
         };
-        self.users.iter().filter(|_| !is_dry).map(start).collect()
+        self.users.iter().map(start).collect()
     }
 }
