@@ -212,8 +212,6 @@ fn lose_majority(world: &mut World) -> Vec<String> {
     world.types(&adapted(&recover, hosts).replace("2,3", "4,5"));
     world.fleet.rebuild(&hosts[1..]);
     hosts[1..].iter().for_each(|it| world.join_slurm(it));
-    let listed = "--hosts us=us-1,us-2 --hosts asia=asia-1";
-    let add = add.replace("--hosts node-1,node-2,node-3", listed);
     let add = adapted(&add, hosts);
     let (prepare, installs) = add.split_once('\n').unwrap();
     assert_eq!(world.follow(&world.types(prepare)), installs);

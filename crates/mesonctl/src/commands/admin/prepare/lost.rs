@@ -163,7 +163,7 @@ fn settle_store(
     };
     if !is_down {
         steps.push(format!(
-            "keep [store.{region}], which is not known to be down"
+            "keep [store.{region}] in use, because the cluster does not report it as down"
         ));
         let former = settings.0["cluster"]["former_regions"].or_insert(value(Array::new()));
         let former = former.as_array_mut();

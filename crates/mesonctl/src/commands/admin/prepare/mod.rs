@@ -88,7 +88,7 @@ pub(crate) async fn run(
     json: bool,
 ) -> Result<(), Failure> {
     let folder = Folder::open(&options.dir, options.dry_run)?;
-    let listed = hosts::parse(&options.hosts).map_err(refusal)?;
+    let mut listed = hosts::parse(&options.hosts).map_err(refusal)?;
     let (mut settings, is_new) = match folder.settings()? {
         Some(text) => (Settings::parse(&text).map_err(refusal)?, false),
         None => (
@@ -152,8 +152,16 @@ pub(crate) async fn run(
             ));
         }
         outcome.notes.clear();
-        outcome.steps.push("give each node a new number".to_owned());
+        outcome.steps.push(
+            "give each node a new number, so each machine must restore the backup".to_owned(),
+        );
         settings.renumber(highest).map_err(refusal)?;
+    }
+    // A rebuilt machine keeps its region.
+    for machine in listed.iter_mut().filter(|it| it.region.is_empty()) {
+        let mut former = gone.iter().filter(|it| it.region != "local");
+        let former = former.find(|it| hosts::host_of(it) == machine.host);
+        machine.region.extend(former.map(|it| it.region.as_str()));
     }
     settings.add(&listed, highest).map_err(refusal)?;
     settings.pass_on_witnesses(&gone).map_err(refusal)?;
@@ -192,7 +200,7 @@ impl Outcome {
         if self.dry_run {
             lines.push("nothing was changed".to_owned());
         } else if self.install.is_empty() {
-            lines.push("the files of all machines are up to date".to_owned());
+            lines.push("the files of all machines are up to date; install those that you have not installed yet".to_owned());
         } else {
             lines.push("\nnext, in this order:".to_owned());
             let restore = self.restore.as_deref().map(readable_shell_word);
