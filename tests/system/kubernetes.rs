@@ -177,6 +177,37 @@ fn problems_of_kubernetes_are_explained() {
     leaves_nothing(&cluster);
 }
 
+#[test]
+fn fault_of_kubernetes_config_repeats_no_step_elsewhere() {
+    let Some((own, other)) = Kubernetes::start().zip(Kubernetes::start()) else {
+        return;
+    };
+    let mut dev = Dev::with_pools_at(&own.host(), &own.pool("default", "default", "admin"));
+    let file = r#"workflow(name = "w", flow = command(name = "c", run = "sleep 600"))"#;
+    let run = dev.submit(&dev.file("w", file), &[]);
+    dev.step_is(&run, "c", "running", DEADLINE);
+    let pods = || other.kubectl(&["get", "pods", "-o", "name"]);
+    wait_for("the namespace has its authority", DEADLINE, || {
+        let found = other.try_kubectl(&["get", "configmap", "kube-root-ca.crt"]);
+        found.status.success().then_some(())
+    });
+
+    dev.kill();
+    let config = std::fs::read_to_string(other.kubeconfig("admin")).unwrap();
+    std::fs::write(own.kubeconfig("admin"), config).unwrap();
+    dev.restart();
+    wait_for("the pool names the other cluster", DEADLINE, || {
+        assert_eq!(pods(), "");
+        let pools = dev.try_json(&["pool"]).ok()?.to_string();
+        pools.contains("mesonctl pool reset default").then_some(())
+    });
+
+    dev.json(&["pool", "reset", "default", "--yes"]);
+    wait_for("the step starts in the other cluster", DEADLINE, || {
+        (!pods().is_empty()).then_some(())
+    });
+}
+
 const WITHOUT_RETRIES: &str =
     r#"workflow(name = "w", flow = command(name = "c", run = "true", retries = 0))"#;
 

@@ -22,7 +22,7 @@ use crate::messages::{
     WORKER_WAITS, Work,
 };
 use crate::metrics::PoolMetrics;
-use crate::session::{SessionMessage, keep_session_open};
+use crate::session::{SessionMessage, keep_session_open, reset};
 use crate::settings::Settings;
 use crate::state::{Broker, Input, Output, TaskSignal};
 
@@ -469,10 +469,7 @@ impl Handler<Reset> for BrokerActor {
     fn handle(&mut self, _: Reset, _: &mut Context<Self>) -> Self::Result {
         let (context, manager) = (self.context.clone(), Arc::clone(&self.manager));
         Box::pin(async move {
-            let stored = context.host.framework_id().await;
-            let stored = stored.map_err(|error| error.to_string())?;
-            let id = stored.ok_or("the pool was never in use")?;
-            manager.remove(&id).await?;
+            let id = reset(&context, &*manager).await?;
             tracing::warn!(pool = %context.pool, framework = id, "pool reset: its framework and all of its tasks were removed");
             Ok(id)
         })

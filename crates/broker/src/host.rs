@@ -107,11 +107,16 @@ pub trait BrokerHost: Send + Sync + 'static {
     /// The id could not be committed: another coordinator leads the shard and runs the broker.
     async fn set_framework_id(&self, id: &str, replace: bool) -> Result<String, BoxError>;
 
-    /// Stores the name of the resource manager for the value of a setting, unless there is one. Returns the stored name.
+    /// Stores the name of the resource manager for these settings. An existing one is kept unless `replace` is set. Returns the stored name.
     ///
     /// # Errors
     /// As for [`set_framework_id`](Self::set_framework_id).
-    async fn keep_identity(&self, _setting: &str, name: &str) -> Result<String, BoxError> {
+    async fn keep_identity(
+        &self,
+        _settings: &str,
+        name: &str,
+        _replace: bool,
+    ) -> Result<String, BoxError> {
         Ok(name.to_owned())
     }
 

@@ -63,8 +63,12 @@ use tokio::sync::mpsc;
 /// What a resource manager calls itself. A pool keeps the name of its first session.
 pub struct Identity {
     pub name: String,
-    /// The setting that an operator changes to move the pool to another system, with its value.
-    pub setting: (&'static str, String),
+    /// The settings that lead to this system. With other ones, the pool takes a new name.
+    pub settings: String,
+    /// Whether the system has the pool's earlier sessions. It is then the right one, even if its name has changed.
+    pub has_pool: bool,
+    /// How an operator moves the pool to this system.
+    pub to_move: String,
 }
 
 /// A system that has agents and runs tasks on them.
@@ -76,11 +80,11 @@ pub trait ResourceManager: Send + Sync + 'static {
     /// No session can be opened now. The kind of error shows whether another try can succeed.
     async fn open_session(&self, id: Option<String>) -> Result<Session, SessionError>;
 
-    /// Returns which system answers on this machine. `None`: the settings alone decide that.
+    /// Returns which system answers on this machine. `None`: the settings alone decide that. `id` is that of the earlier sessions.
     ///
     /// # Errors
     /// It does not answer.
-    async fn identity(&self) -> Result<Option<Identity>, SessionError> {
+    async fn identity(&self, _id: Option<&str>) -> Result<Option<Identity>, SessionError> {
         Ok(None)
     }
 

@@ -92,23 +92,40 @@ pub(crate) async fn keep_session_open(
 async fn check_identity(
     context: &BrokerContext,
     manager: &dyn ResourceManager,
+    id: Option<&str>,
 ) -> Result<(), String> {
-    let identity = manager.identity().await.map_err(|it| it.to_string())?;
-    let Some(Identity {
-        name,
-        setting: (key, value),
-    }) = identity
-    else {
+    let Some(found) = manager.identity(id).await.map_err(|it| it.to_string())? else {
         return Ok(());
     };
-    let kept = context.host.keep_identity(&value, &name).await;
-    match kept.map_err(|error| error.to_string())? {
-        kept if kept == name => Ok(()),
+    let Identity { name, to_move, .. } = &found;
+    let kept = context
+        .host
+        .keep_identity(&found.settings, name, found.has_pool);
+    match kept.await.map_err(|error| error.to_string())? {
+        kept if kept == *name => Ok(()),
         kept => Err(format!(
             "the pool belongs to the cluster {kept:?}, but its coordinator reaches {name:?}; drain that coordinator, and correct its machine; \
-             to move the pool to {name:?}, give it another `{key}`"
+             to move the pool to {name:?}, {to_move}"
         )),
     }
+}
+
+/// Ends all tasks of the pool, and gives it to the system that this machine reaches. Returns the id of the ended sessions.
+pub(crate) async fn reset(
+    context: &BrokerContext,
+    manager: &dyn ResourceManager,
+) -> Result<String, String> {
+    let stored = context.host.framework_id().await;
+    let stored = stored.map_err(|error| error.to_string())?;
+    let id = stored.ok_or("the pool was never in use")?;
+    manager.remove(&id).await?;
+    if let Some(found) = manager.identity(None).await.map_err(|it| it.to_string())? {
+        let kept = context
+            .host
+            .keep_identity(&found.settings, &found.name, true);
+        kept.await.map_err(|error| error.to_string())?;
+    }
+    Ok(id)
 }
 
 /// Opens one session and returns how it ended, or why it could not be opened.
@@ -123,7 +140,7 @@ async fn run_session(
     let stored = context.host.framework_id().await;
     let stored = stored.map_err(|error| error.to_string())?;
     let id = stored.filter(|_| !*replace);
-    check_identity(context, manager).await?;
+    check_identity(context, manager, id.as_deref()).await?;
     // Names the pool in the log messages of the manager.
     let opening = tracing::info_span!("subscribing", pool = %context.pool);
     let Session {

@@ -19,7 +19,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::KubernetesPool;
-use crate::objects::{FINALIZER, POOL, name};
+use crate::objects::{FINALIZER, POOL, name, short_digest};
 use crate::refusal::{NotCreated, is_temporary, judge};
 
 /// Time limit of one request.
@@ -28,6 +28,8 @@ const REQUEST: Duration = Duration::from_secs(20);
 const TRY_FOR: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+/// Kubernetes puts this ConfigMap into each namespace: <https://kubernetes.io/docs/tasks/tls/managing-tls-in-a-cluster/>
+const AUTHORITY: &str = "kube-root-ca.crt";
 /// The key of the newest session in the ConfigMap of a pool.
 pub(crate) const SESSION: &str = "session";
 pub(crate) const UNAUTHORIZED: &str =
@@ -139,6 +141,17 @@ impl Cluster {
             missing.join(", "),
             self.namespace
         )))
+    }
+
+    /// Returns a name that is made from the cluster's certificate authority. `None`: the namespace does not show it.
+    pub(crate) async fn name(&self) -> Result<Option<String>, SessionError> {
+        let data = self.config_map(AUTHORITY).await?.and_then(|it| it.data);
+        let certificate = data.as_ref().and_then(|it| it.get("ca.crt"));
+        Ok(certificate.map(|it| format!("ca-{}", short_digest(it))))
+    }
+
+    pub(crate) async fn config_map(&self, name: &str) -> Result<Option<ConfigMap>, SessionError> {
+        once(self.pools.get_opt(name)).await.map_err(session_error)
     }
 
     /// Makes `session` the newest session of a pool, and returns the pool's ConfigMap. Creates the pool if `is_new`.

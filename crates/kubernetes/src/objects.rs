@@ -99,7 +99,7 @@ pub(crate) fn name(task: &TaskId) -> String {
     name
 }
 
-fn short_digest(text: &str) -> String {
+pub(crate) fn short_digest(text: &str) -> String {
     let digest = Sha256::digest(text.as_bytes());
     digest
         .iter()

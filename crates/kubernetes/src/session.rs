@@ -11,8 +11,8 @@ use futures::stream::BoxStream;
 use k8s_openapi::api::core::v1::{ConfigMap, Event as PodEvent, Node, Pod};
 use kube::runtime::{WatchStreamExt, watcher};
 use meson_broker::manager::{
-    Command, Event, LaunchTask, Remarks, ResourceManager, Session, SessionEnd, SessionError,
-    TaskFailure, events,
+    Command, Event, Identity, LaunchTask, Remarks, ResourceManager, Session, SessionEnd,
+    SessionError, TaskFailure, events,
 };
 use meson_core::clock::SharedClock;
 use meson_core::ids::TaskId;
@@ -72,10 +72,35 @@ impl KubernetesManager {
         format!("{:016x}", random.random::<u64>())
     }
 
-    async fn start_session(&self, id: Option<String>) -> Result<Session, SessionError> {
+    /// Shows the error as a remark of the pool.
+    fn remarked<T>(&self, result: Result<T, SessionError>) -> Result<T, SessionError> {
+        result.inspect_err(|error| self.remarks.set(vec![format!("Kubernetes: {error}")]))
+    }
+
+    async fn read_identity(&self, id: Option<&str>) -> Result<Option<Identity>, SessionError> {
         let pool = &self.pool;
         let cluster = cluster::connect(pool).await?;
         cluster.check_rights().await?;
+        let has_pool = match id {
+            Some(id) => cluster.config_map(id).await?.is_some(),
+            None => false,
+        };
+        let file = pool.kubeconfig.clone().unwrap_or_default();
+        let context = pool.context.as_deref().unwrap_or_default();
+        Ok(cluster.name().await?.map(|name| Identity {
+            name,
+            settings: format!("{} {context} {}", pool.namespace, file.display()),
+            has_pool,
+            to_move: format!(
+                "end its Pods in the other cluster, and run `mesonctl pool reset {}`",
+                pool.name
+            ),
+        }))
+    }
+
+    async fn start_session(&self, id: Option<String>) -> Result<Session, SessionError> {
+        let pool = &self.pool;
+        let cluster = cluster::connect(pool).await?;
         let is_new = id.is_none();
         // The id is the name of a ConfigMap, and the value of a label with at most 63 characters.
         let name = pool.name.to_lowercase().replace(['_', '.'], "-");
@@ -142,11 +167,11 @@ impl KubernetesManager {
 #[async_trait]
 impl ResourceManager for KubernetesManager {
     async fn open_session(&self, id: Option<String>) -> Result<Session, SessionError> {
-        let session = self.start_session(id).await;
-        if let Err(error) = &session {
-            self.remarks.set(vec![format!("Kubernetes: {error}")]);
-        }
-        session
+        self.remarked(self.start_session(id).await)
+    }
+
+    async fn identity(&self, id: Option<&str>) -> Result<Option<Identity>, SessionError> {
+        self.remarked(self.read_identity(id).await)
     }
 
     async fn remove(&self, id: &str) -> Result<(), String> {

@@ -191,7 +191,7 @@ impl ResourceManager for SlurmManager {
         session
     }
 
-    async fn identity(&self) -> Result<Option<Identity>, SessionError> {
+    async fn identity(&self, _: Option<&str>) -> Result<Option<Identity>, SessionError> {
         let name = match self.slurm.cluster_name().await {
             Err(error) if error.is_temporary() => {
                 self.remarks.set(vec![format!("Slurm: {error}")]);
@@ -200,8 +200,12 @@ impl ResourceManager for SlurmManager {
             // The session names any other cause.
             name => name.ok().flatten(),
         };
-        let setting = ("spool", self.pool.spool.display().to_string());
-        Ok(name.map(|name| Identity { name, setting }))
+        Ok(name.map(|name| Identity {
+            name,
+            settings: self.pool.spool.display().to_string(),
+            has_pool: false,
+            to_move: "give it another `spool`".to_owned(),
+        }))
     }
 
     fn remarks(&self) -> Vec<String> {

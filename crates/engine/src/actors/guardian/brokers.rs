@@ -146,10 +146,15 @@ impl BrokerHost for Host {
         self.store(self.pool.clone(), id, replace).await
     }
 
-    async fn keep_identity(&self, setting: &str, name: &str) -> Result<String, BoxError> {
+    async fn keep_identity(
+        &self,
+        settings: &str,
+        name: &str,
+        replace: bool,
+    ) -> Result<String, BoxError> {
         // The name of a pool has no space.
-        let key = format!("{} {setting}", self.pool);
-        self.store(key, name, false).await
+        let key = format!("{} {settings}", self.pool);
+        self.store(key, name, replace).await
     }
 
     async fn is_wanted(&self, task: &TaskId) -> Result<bool, BoxError> {
