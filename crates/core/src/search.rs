@@ -13,10 +13,32 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::ToSchema;
+
+use crate::expression::typed;
 
 /// Maximum number of trials. Each decision reads the scores of all of them.
 pub const MAX_TRIALS: u32 = 2_000;
+
+/// Returns the output with the name of the metric, also from a returned dict.
+#[must_use]
+pub fn returned_score(metric: &str, outputs: &BTreeMap<String, Value>) -> Option<Score> {
+    let outputs = typed::all_plain(outputs.clone());
+    let returned = (outputs.get(metric)).or_else(|| outputs.get("result")?.get(metric))?;
+    // Functions return NaN and infinity as objects.
+    let not_finite = || returned.get("$float").map(|_| f64::NAN);
+    returned.as_f64().or_else(not_finite).map(Score)
+}
+
+/// Returns the error for a trial without a score.
+#[must_use]
+pub fn not_logged(metric: &str, when: &str) -> String {
+    format!(
+        "the search needs the metric {metric:?}, but the trial has not logged it {when}; log it with meson.log() or in \
+         $MESON_METRICS, or correct the name"
+    )
+}
 
 /// The settings of a step whose iterations are trials.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -211,6 +211,26 @@ if __name__ == "__main__":
     }
 
 
+@pytest.mark.parametrize("folders", [["runs/detect/train"], ["logs/train", "logs/validation"]])
+def test_search_takes_the_only_tag_or_lists_the_names(project, folders):
+    code = f"""
+        import sys
+        from tensorboardX import SummaryWriter
+
+        for folder in {folders}:
+            with SummaryWriter(folder) as writer:
+                writer.add_scalar("metrics/precision", float(sys.argv[-1].split("=")[-1]), 0)
+    """
+    project.write({"fit.py": code})
+    search = ["--search", "lr=0.25,0.5", "--maximize", "metrics/precision"]
+    done = project.start("mesonctl", "run", "--json", *search, "--", "python", "fit.py")
+    if len(folders) == 1:
+        assert json.loads(done.stdout)["steps"][-1]["outputs"]["score"] == 0.5, done.stderr
+    else:
+        assert done.returncode == 1
+        assert "it has logged train/metrics/precision, validation/metrics/precision" in done.stdout + done.stderr
+
+
 def test_urgent_step_displaces_a_training_which_saves(project):
     code = """
 @step(resources={"cpus": 3.5}, preemptible=True, retries=0)

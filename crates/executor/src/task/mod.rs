@@ -502,7 +502,8 @@ impl Attempt<'_> {
                 let collect = async {
                     calls::report_warning(self, secrets).await;
                     training.commit_score().await?;
-                    collect::outputs(self, secrets).await
+                    let outputs = collect::outputs(self, secrets).await?;
+                    training.check_score(&outputs).await.map(|()| outputs)
                 };
                 let collected = tokio::select! {
                     collected = collect => collected,

@@ -7,6 +7,7 @@
 //!
 //! After a failure, it first writes the reason to `$MESON_SAVE.error`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use meson_core::run::judge::Work;
 use meson_protocol::moments::Moment;
 use meson_protocol::task::SaveTraining;
+use serde_json::Value;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -221,7 +223,7 @@ impl<'a> Training<'a> {
 
     /// Commits the last score of a trial that has succeeded.
     pub(super) async fn commit_score(&self) -> Result<(), TaskFailure> {
-        let mut request = self.metrics.lock().await.take_scores();
+        let mut request = self.metrics.lock().await.take_last_scores();
         if request.score.is_none() {
             return Ok(());
         }
@@ -233,6 +235,20 @@ impl<'a> Training<'a> {
         told.map(drop).map_err(|error| {
             TaskFailure::infrastructure(format!("cannot commit the score: {error}"))
         })
+    }
+
+    /// Fails a trial without a score, with the names that it has logged. The run has the scores of earlier attempts, and judges later ones.
+    pub(super) async fn check_score(
+        &self,
+        outputs: &BTreeMap<String, Value>,
+    ) -> Result<(), TaskFailure> {
+        let spec = &self.attempt.payload.spec;
+        let is_first = spec.task.attempt.0 == 1 && spec.checkpoint.is_none();
+        let has_scores = spec.task.rank == 0;
+        match self.metrics.lock().await.wrong_names(outputs) {
+            Some(problem) if is_first && has_scores => Err(TaskFailure::permanent(problem)),
+            _ => Ok(()),
+        }
     }
 
     /// Sends the new scores of a trial without a checkpoint. Returns whether there were any.

@@ -4,7 +4,7 @@
 //! kept, the attempt [fails](Metrics::failure).
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -13,10 +13,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use meson_artifacts::Digest;
+use meson_core::search::{not_logged, returned_score};
 use meson_core::text::without_middle;
 use meson_protocol::curves::{MAX_METRICS, MAX_NAME_BYTES, Point, Summary, parse_line};
 use meson_protocol::files::open_file;
 use meson_protocol::task::SaveTraining;
+use serde_json::Value;
 
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::METRICS;
@@ -41,6 +43,9 @@ const FIT_AFTER: usize = 100_000;
 /// The length of the digest that keeps shortened names apart.
 const DIGEST_CHARS: usize = 8;
 
+/// An error lists this many names of metrics.
+const LISTED_NAMES: usize = 20;
+
 /// What a checkpoint keeps of the metrics.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SavedCurves {
@@ -63,6 +68,8 @@ struct Values {
     /// Of a trial: the metric of its search.
     metric: Option<String>,
     scores: Scores,
+    /// The curves of TensorBoard whose tag is `metric`, by their names. These begin with a folder like `train`.
+    namesakes: BTreeMap<String, Scores>,
     /// See [`SavedCurves::step`].
     step: Option<i64>,
     summary: Summary,
@@ -109,6 +116,18 @@ impl Values {
         } else {
             self.summary.0.entry(clean.clone()).or_default();
             self.add(&clean, point);
+        }
+    }
+
+    fn add_event(&mut self, name: &str, tag: &str, point: Point) {
+        self.add(name, point);
+        // Two are enough to show that the tag is ambiguous.
+        let has_room = self.namesakes.len() < 2 || self.namesakes.contains_key(name);
+        if self.metric.as_deref() == Some(tag) && has_room {
+            self.namesakes
+                .entry(name.to_owned())
+                .or_default()
+                .add(point);
         }
     }
 
@@ -182,6 +201,7 @@ impl Metrics {
                 metric,
                 step,
                 scores: Scores::default(),
+                namesakes: BTreeMap::new(),
                 summary: Summary::default(),
                 has_changed: false,
                 count: 0,
@@ -226,9 +246,11 @@ impl Metrics {
         }
         let is_separate =
             LazyCell::new(|| self.training.entry(SEPARATE).symlink_metadata().is_ok());
-        let mut add = |name: &str, point| match *is_separate {
-            true => self.values.add(&format!("tensorboard/{name}"), point),
-            false => self.values.add(name, point),
+        let mut add = |name: &str, tag: &str, point| match *is_separate {
+            true => self
+                .values
+                .add_event(&format!("tensorboard/{name}"), tag, point),
+            false => self.values.add_event(name, tag, point),
         };
         let is_damaged = self.events.read(&self.roots, has_succeeded, &mut add);
         if is_damaged {
@@ -272,6 +294,36 @@ impl Metrics {
             Some(_) => self.values.scores.take(),
             None => SaveTraining::default(),
         }
+    }
+
+    /// Returns the last scores of a trial that has succeeded. If no curve has the name of the metric, the only one with this tag counts.
+    pub(crate) fn take_last_scores(&mut self) -> SaveTraining {
+        let values = &mut self.values;
+        if values.step.is_none()
+            && values.namesakes.len() == 1
+            && let Some((_, scores)) = values.namesakes.pop_first()
+        {
+            values.scores = scores;
+        }
+        self.take_scores()
+    }
+
+    /// Returns the error of a trial that has logged only other names than that of its metric, and has not returned it.
+    pub(crate) fn wrong_names(&self, outputs: &BTreeMap<String, Value>) -> Option<String> {
+        let (values, metric) = (&self.values, self.values.metric.as_ref()?);
+        let has_score = values.scores.has_any() || returned_score(metric, outputs).is_some();
+        if has_score || values.summary.0.is_empty() {
+            return None;
+        }
+        let mut names = Vec::from_iter(values.summary.0.keys().map(String::as_str));
+        names.sort_by_key(|it| !it.contains(metric.as_str()));
+        let others = match names.len().saturating_sub(LISTED_NAMES) {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        names.truncate(LISTED_NAMES);
+        let (problem, names) = (not_logged(metric, "at all"), names.join(", "));
+        Some(format!("{problem}; it has logged {names}{others}"))
     }
 
     /// Uploads the summary if it has changed, and returns the number of sent bytes.

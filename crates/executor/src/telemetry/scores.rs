@@ -21,6 +21,10 @@ impl Scores {
         self.last = Some(point);
     }
 
+    pub(crate) fn has_any(&self) -> bool {
+        self.last.is_some()
+    }
+
     /// Returns a request with the newest score and the waiting values.
     pub(crate) fn take(&mut self) -> SaveTraining {
         let logged = self.waiting.drain(..).map(|(step, score)| LoggedScore {

@@ -101,8 +101,8 @@ impl Value {
 /// The inode and the time of creation. A new file can get the inode of a deleted one.
 type FileId = (u64, Option<SystemTime>);
 
-/// Takes a value of the metric with this name.
-type Found<'a> = &'a mut dyn FnMut(&str, Point);
+/// Takes the name of a metric, its tag in the file, and a value.
+type Found<'a> = &'a mut dyn FnMut(&str, &str, Point);
 
 struct EventFile {
     /// The beginning of the next record.
@@ -267,7 +267,7 @@ impl EventFiles {
                     if !self.names.claim(&name, &file.folder, event.step) {
                         name = format!("./{}{}", file.folder, value.tag);
                     }
-                    found(&name, (event.step, scalar));
+                    found(&name, &value.tag, (event.step, scalar));
                 }
             }
         }
@@ -324,7 +324,7 @@ mod tests {
             fs::write(part.join("runs/events.out.tfevents.1"), "").unwrap();
         }
         let mut files = EventFiles::new(0.0, CurveNames::default());
-        files.read(&[root.path().to_owned()], false, &mut |_, _| {});
+        files.read(&[root.path().to_owned()], false, &mut |_, _, _| {});
         assert_eq!(files.files.len(), 2);
     }
 }

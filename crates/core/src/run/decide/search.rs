@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::Transition;
 use crate::definition::Step;
-use crate::expression::typed;
 use crate::ids::{Instance, NodeId};
 use crate::run::event::RunEvent;
 use crate::run::failure::{Failure, FailureClass};
@@ -16,19 +15,12 @@ use crate::run::key::RecordKey;
 use crate::run::record::{LoopProgress, Record, StepState};
 use crate::run::records::Records;
 use crate::run::scope::Scope;
-use crate::search::{Score, Search, Trial, TrialState};
+use crate::search::{Score, Search, Trial, TrialState, not_logged, returned_score};
 
 type Outputs = BTreeMap<String, Value>;
 
 fn failure(message: String) -> Failure {
     Failure::new(FailureClass::Step, message).retryable(false)
-}
-
-fn not_logged(metric: &str, when: &str) -> Failure {
-    failure(format!(
-        "the search needs the metric {metric:?}, but the trial has not logged it {when}; log it with meson.log() or in \
-         $MESON_METRICS, or correct the name"
-    ))
 }
 
 pub(super) fn iteration(around: &Instance, body: NodeId, index: usize) -> Instance {
@@ -75,7 +67,7 @@ impl Transition<'_> {
             let missing = training
                 .score
                 .is_none()
-                .then(|| not_logged(&search.metric, "before its checkpoint"));
+                .then(|| failure(not_logged(&search.metric, "before its checkpoint")));
             let state = missing
                 .as_ref()
                 .map_or(StepState::Skipped, |_| StepState::Failed);
@@ -94,11 +86,7 @@ impl Transition<'_> {
         let Some(search @ Search { metric, .. }) = &step.search else {
             return Ok(());
         };
-        let outputs = typed::all_plain(outputs.clone());
-        let returned = (outputs.get(metric)).or_else(|| outputs.get("result")?.get(metric));
-        // Functions return NaN and infinity as objects.
-        let number = |it: &Value| it.as_f64().or_else(|| it.get("$float").map(|_| f64::NAN));
-        match returned.and_then(number).map(Score) {
+        match returned_score(metric, outputs) {
             Some(score) if self.is_left_from_start(instance, search, score) => Ok(()),
             Some(score) => {
                 let instance = instance.clone();
@@ -106,7 +94,7 @@ impl Transition<'_> {
                 Ok(())
             }
             None if self.training(instance).score.is_some() => Ok(()),
-            None => Err(not_logged(metric, "at all")),
+            None => Err(failure(not_logged(metric, "at all"))),
         }
     }
 
