@@ -164,7 +164,10 @@ def prepare_requirements(source: str) -> list[tuple[str, dict[str, str]]]:
     for file in read_requirements(source, lambda path: pathlib.Path(path).read_bytes()):
         for url in file.values("-i"):
             # Otherwise, uv prefers the mirror of the agent.
-            index = {"UV_DEFAULT_INDEX": os.path.expandvars(url)}
+            index["UV_DEFAULT_INDEX"] = os.path.expandvars(url)
+        if any(it.startswith("--extra-index-url") for it in file.values("")):
+            # The file is written for pip, which takes a version from the next index if the first one lacks it.
+            index["UV_INDEX_STRATEGY"] = os.environ.get("UV_INDEX_STRATEGY", "unsafe-first-match")
         os.unlink(file.path)
         pathlib.Path(file.path).write_text("".join(" ".join(it).strip() + "\n" for it in file.lines), encoding="utf-8")
     return [(os.path.abspath(source), index)]
