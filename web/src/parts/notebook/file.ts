@@ -5,6 +5,9 @@ const FORMAT = 4;
 /** The browser holds a notebook several times in its memory while it parses it. */
 export const MAX_BYTES = 100 * 2 ** 20;
 
+/** Python writes these numbers into a notebook, but JSON lacks them. */
+const STRING_OR_NOT_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"|-?Infinity|NaN/g;
+
 export const isNotebook = (name: string): boolean => /\.ipynb$/i.test(name);
 
 /** Joins a text of a notebook, which can be a list of lines. */
@@ -15,7 +18,9 @@ export const textOf = (text: unknown): string =>
 export function cellsOf(bytes: Uint8Array): ICell[] {
   let content: unknown;
   try {
-    content = JSON.parse(new TextDecoder().decode(bytes));
+    content = JSON.parse(
+      new TextDecoder().decode(bytes).replace(STRING_OR_NOT_FINITE, (it) => (it.startsWith('"') ? it : `"${it}"`)),
+    );
   } catch {
     throw new Error("it is not valid JSON, and may be incomplete");
   }
