@@ -162,6 +162,7 @@ def test_mesonctl_runs_checks_and_deploys_python(project):
     assert "write pipeline.py:flow or pipeline.py:other" in project.error("mesonctl", "run", "pipeline.py")
     assert "command" in project.run("mesonctl", "check", "pipeline.py:flow")
     assert outputs("run", "pipeline.py:flow") == [{"result": ["a,b", ["a", "b"], None]}, {"said": "a,b"}]
+    assert "cannot pass dta.csv as data" in project.error("mesonctl", "run", "pipeline.py:flow", "-p", "data=@dta.csv")
     assert "@1 deployed" in project.run("mesonctl", "deploy", "pipeline.py:flow")
     assert outputs("run", "from-the-command-line", "-p", "note=@ada")[0] == {"result": ["a,b", ["a", "b"], "@ada"]}
 

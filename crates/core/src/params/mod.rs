@@ -222,6 +222,8 @@ fn separated(param: &Param, text: &str) -> Option<Value> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileAs {
     File,
+    /// The file if it exists, and otherwise the text `@FILE`.
+    FileOrName,
     /// The text `@FILE` itself.
     Name,
     Text,
@@ -241,9 +243,8 @@ impl Param {
         match (declared, self.optional.unwrap_or(self.kind)) {
             (Some(Form::String), _) | (None, ParamType::String) => FileAs::Name,
             (Some(Form::List(_) | Form::Items(_)), _) | (None, ParamType::List) => FileAs::Lines,
-            (Some(Form::Any | Form::Path | Form::OneOf(_)), _) | (None, ParamType::Any) => {
-                FileAs::File
-            }
+            (Some(Form::Path), _) => FileAs::File,
+            (Some(Form::Any | Form::OneOf(_)), _) | (None, ParamType::Any) => FileAs::FileOrName,
             _ => FileAs::Text,
         }
     }

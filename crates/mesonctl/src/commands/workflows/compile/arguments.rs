@@ -66,7 +66,7 @@ impl Arguments {
     ) -> Result<Option<Value>, Failure> {
         let (name, shown) = (&param.name, path.display());
         match (param.file_as(), path.exists()) {
-            (FileAs::File, true) => {
+            (FileAs::File | FileAs::FileOrName, true) => {
                 let mirror = private::mirror(path, project)?;
                 let full = std::path::absolute(path).unwrap_or_default();
                 let file = full.file_name().map(|it| it.to_string_lossy().into_owned());
@@ -78,6 +78,11 @@ impl Arguments {
                 return Ok(Some(reference));
             }
             (FileAs::File, false) => {
+                return Err(Failure::input(format!(
+                    "cannot pass {shown} as {name}: there is no such file or folder; correct the path"
+                )));
+            }
+            (FileAs::FileOrName, false) => {
                 eprintln!("warning: there is no file {shown}, so {name} gets the text @{shown}");
             }
             (FileAs::Name, true) => eprintln!(
