@@ -2,6 +2,7 @@
 //!
 //! Only clients compile. Coordinators never execute a workflow file: they check definitions, which are data.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use meson_core::definition::Definition;
@@ -29,6 +30,8 @@ pub struct Compiled {
     pub files: Vec<PathBuf>,
     /// Those of them that are in an argument `files`. A step may read them as data, even if they are Python modules.
     pub listed: Vec<PathBuf>,
+    /// The file and the line of each step that the files define, by its name.
+    pub places: BTreeMap<String, (String, usize)>,
     pub warnings: Vec<Warning>,
 }
 
@@ -94,7 +97,13 @@ fn compile_here(
         })?;
     }
     let warnings = warnings::warnings(&session, &entry, &workflow, &lowered);
+    let places = lowered.sites.iter().map(|(name, site)| {
+        let span = locate(&session, site, &Focus::Call);
+        let line = span.resolve_span().begin.line + 1;
+        (name.clone(), (span.filename().to_owned(), line))
+    });
     Ok(Compiled {
+        places: places.collect(),
         definition: lowered.definition,
         described,
         files: session.bundle.borrow().iter().cloned().collect(),

@@ -167,6 +167,32 @@ def test_mesonctl_runs_checks_and_deploys_python(project):
     assert outputs("run", "from-the-command-line", "-p", "note=@ada")[0] == {"result": ["a,b", ["a", "b"], "@ada"]}
 
 
+def test_check_names_the_lines_that_an_upgrade_affects(project):
+    python = """\
+        import meson
+
+        @meson.step
+        def load(): ...
+
+        @meson.workflow
+        def flow():
+            load()
+            meson.command("false; true", name="shell", retries=0)
+            meson.command("true", retries=2)
+    """
+    language = """\
+        load_rows = command("true")
+        shell = command("false; true", retries = 0)
+        workflow(name = "w", flow = load_rows >> shell >> command("true", name = "same", retries = 2))
+    """
+    project.write({"flow.py": python, "w.star": language})
+    for file, first, line in [("flow.py", "load", 8), ("w.star", "load_rows", 1)]:
+        assert project.start("mesonctl", "check", "--upgrade", file).stdout.splitlines() == [
+            f"{file}:{line}: {first} is not retried after its own error; to retry it, add retries=2",
+            f"{file}:{line + 1}: shell stops at its first failed command; add `|| true` where a failure is expected",
+        ]
+
+
 def test_folder_with_gigabytes_is_refused_in_both_front_ends(project):
     project.write(
         {

@@ -10,4 +10,5 @@ pub(crate) mod script_args;
 pub(crate) mod shell;
 pub(crate) mod start;
 pub(crate) mod step;
+mod upgrade;
 pub(crate) mod workflow;

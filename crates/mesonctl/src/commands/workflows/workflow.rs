@@ -24,6 +24,9 @@ pub(crate) struct CheckArgs {
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) params: Params,
+    /// In place of the graph, list the lines whose steps behave differently than in release 0.6.
+    #[arg(long)]
+    pub(crate) upgrade: bool,
 }
 
 #[derive(clap::Args)]
@@ -91,6 +94,13 @@ pub(crate) async fn check(client: &Client, args: CheckArgs, json: bool) -> Resul
         [] => compile(client, file, None).await?,
         _ => prepare(client, file, params, false).await?.0,
     };
+    if args.upgrade {
+        let lines = super::upgrade::lines(&compiled);
+        return show::print(json, &lines, |it| match it.is_empty() {
+            true => "no step is affected".to_owned(),
+            false => it.join("\n"),
+        });
+    }
     if json {
         let warnings: Vec<String> = compiled.warnings.iter().map(ToString::to_string).collect();
         let files: Vec<String> = compiled

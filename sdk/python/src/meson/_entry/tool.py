@@ -114,7 +114,7 @@ def _compile(request: dict[str, Any], channel: _Channel) -> None:
         workflow, bundle = _command(request["script"])
     else:
         workflow, bundle = _python_file(request) if "file" in request else _language_file(request)
-    shown = {it: workflow[it] for it in ("definition", "uploads") if it in workflow}
+    shown = {it: workflow[it] for it in ("definition", "uploads", "places") if it in workflow}
     channel.reply("answer", [{**shown, "files": sorted(bundle.files)}, workflow.get("command")])
     if order := channel.read():
         channel.end_with_mesonctl()
@@ -220,7 +220,7 @@ def _command(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
 
 def _fields(compiled: Compiled) -> dict[str, Any]:
     uploads = [os.path.abspath(it) for it in compiled.uploads.used_by(compiled.definition).values()]
-    fields = {"definition": compiled.definition, "uploads": uploads, "code": compiled.code}
+    fields = {"definition": compiled.definition, "uploads": uploads, "code": compiled.code, "places": compiled.places}
     # The temporary files among the uploads exist as long as their owner.
     return {**fields, "owner": compiled.uploads, "frozen": frozen.warning(compiled.bundle, compiled.uploads)}
 

@@ -54,6 +54,8 @@ class Compiled(NamedTuple):
     bare: list[tuple[dict[str, Any], Reach]]
     # The paths that the copies of its scripts lack.
     unsent: list[str]
+    # The file and the line of each call, by the name of its step.
+    places: dict[str, tuple[str, int]]
 
 
 def compile(
@@ -94,7 +96,8 @@ def compile(
         for path in Unsent(compiler.project.bundle, ()).likely_inputs():
             compiler.project.bundle.left_out.setdefault(path, private.IS_IGNORED)
     compiler.project.bundle.warn_about_left_out()
-    return Compiled(definition, compiler.project.bundle, uploads, params, code, compiler.bare, lacking)
+    places = {it.name: (os.path.basename(it.place.file), it.place.line) for it in flow.calls(recorded.flow)}
+    return Compiled(definition, compiler.project.bundle, uploads, params, code, compiler.bare, lacking, places)
 
 
 def _all_calls(recorded: Recorded) -> list[Call]:

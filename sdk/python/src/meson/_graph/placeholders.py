@@ -44,8 +44,9 @@ def refusal(message: str) -> MesonError:
 class Place(str):
     """A line of the user, as a part of a message: ` in pipeline.py:12, "if score:"`."""
 
-    file: str
-    line: int
+    # A command line has neither.
+    file: str = ""
+    line: int = 0
 
     @staticmethod
     def of(file: str, line: int) -> Place:

@@ -34,6 +34,9 @@ pub(crate) struct Workflow {
     /// The files that values in the definition refer to.
     #[serde(default)]
     uploads: Vec<PathBuf>,
+    /// The file and the line of the user's steps, by their names.
+    #[serde(default)]
+    pub(crate) places: BTreeMap<String, (String, usize)>,
     #[serde(skip)]
     pub(crate) warnings: Vec<Warning>,
     /// The process that has the bundle, and sends the workflow. `None`: the files are in `folder`.
@@ -76,6 +79,7 @@ pub(crate) async fn compile(
             "listed": compiled.listed.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
         });
         return Ok(Workflow {
+            places: compiled.places,
             warnings: compiled.warnings,
             ..with_python(file, &request)?
         });
@@ -83,6 +87,7 @@ pub(crate) async fn compile(
     Ok(Workflow {
         definition: compiled.definition,
         files: compiled.files,
+        places: compiled.places,
         warnings: compiled.warnings,
         uploads: Vec::new(),
         python: None,
