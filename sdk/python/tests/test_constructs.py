@@ -167,6 +167,17 @@ def test_mesonctl_runs_checks_and_deploys_python(project):
     assert outputs("run", "from-the-command-line", "-p", "note=@ada")[0] == {"result": ["a,b", ["a", "b"], "@ada"]}
 
 
+def test_text_for_bash_runs_in_bash_until_a_failure(project):
+    text = r"""
+        count = command("#!/usr/bin/env bash\n((half = 10 / 2))\necho half=$half\nfalse\necho later")
+        workflow(name = "bash", flow = count)
+    """
+    project.write({"w.star": text})
+    run = json.loads(project.start("mesonctl", "run", "w.star", "--wait", "--json").stdout)
+    log = project.start("mesonctl", "logs", run["id"], "count").stdout
+    assert (run["state"], sorted(log.splitlines())) == ("failed", ["half=5", "meson: exit status 1"])
+
+
 def test_check_names_the_lines_that_an_upgrade_affects(project):
     python = """\
         import meson

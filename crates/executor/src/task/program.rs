@@ -94,12 +94,12 @@ pub(super) fn plan(
     let argv = match &spec.kind {
         LaunchKind::Shell(text) => {
             let script = render(text, Quoting::Shell, artifacts, layout)?;
-            let option = if spec.options.stops_at_failure {
-                "-ec"
-            } else {
-                "-c"
+            let start = match spec.options.stops_at_failure {
+                true => [shell_for(&script), vec!["-ec"]].concat(),
+                false => vec!["sh", "-c"],
             };
-            checked(vec!["sh".to_owned(), option.to_owned(), script])?
+            let words = start.into_iter().chain([&*script]);
+            checked(words.map(str::to_owned).collect())?
         }
         LaunchKind::Argv(words) => plain(words)?,
         LaunchKind::Function(call) => plain(&LaunchKind::argv_of_function(call))?,
@@ -118,6 +118,19 @@ pub(super) fn plan(
         read_only: artifacts.read_only.clone(),
         has_one_pipe: spec.options.one_log,
     })
+}
+
+/// Returns `sh`, or the words of a first line like `#!/usr/bin/env bash`. `sh` would misread the syntax of Bash without an error.
+fn shell_for(script: &str) -> Vec<&str> {
+    let first = script.trim_start().lines().next().unwrap_or_default();
+    let words = Vec::from_iter(
+        first
+            .strip_prefix("#!")
+            .unwrap_or_default()
+            .split_whitespace(),
+    );
+    let is_bash = words.iter().any(|it| it.rsplit('/').next() == Some("bash"));
+    if is_bash { words } else { vec!["sh"] }
 }
 
 /// Fails for a command that no system can start.
