@@ -89,12 +89,14 @@ def test_trials_that_would_mix_their_files_are_refused(project):
 
 
 @pytest.mark.parametrize("keep", [[], ["out"]])
-def test_script_after_a_search_gets_a_warning(project, keep):
+def test_script_after_a_search_must_use_its_result(project, keep):
     search = f"meson.Script(['true'], keep={keep}).search(dict(n=[1, 2]), minimize='loss', trials=2)"
-    flow = f"import meson\n@meson.workflow\ndef after():\n    {search}\n    meson.Script(['true'], name='score')()"
-    project.write({**DEFAULT, "flow.py": flow})
-    [warning] = project.start("mesonctl", "check", "flow.py").stderr.splitlines()
-    assert "step score does not get the files of the best trial" in warning
+    flow = f"import meson\n@meson.workflow\ndef after():\n    best = {search}\n"
+    score = "    meson.Script(['true'], name='score')()\n"
+    project.write({**DEFAULT, "flow.py": flow + score})
+    assert "would not get the files of the best trial" in project.error("mesonctl", "check", "flow.py")
+    project.write({"flow.py": f"{flow}    meson.Script(['true'])(n=best.trial)\n{score}"})
+    assert project.start("mesonctl", "check", "flow.py").stderr == ""
 
 
 def test_default_of_the_project_can_be_overruled(project):
@@ -137,14 +139,6 @@ def test_unobserved_script_is_never_reused(project, command):
     project.run("mesonctl", "run", "flow.py", "--wait")
     listed = project.start("mesonctl", "run", "flow.py", "--from=last", "--dry-run", "--json").stdout
     assert [it["fate"] for it in json.loads(listed)["steps"]] == ["runs"]
-
-
-def test_mixed_chain_gets_a_warning(project):
-    body = "".join(f"    meson.Script(['true'], name='s{n}', in_place={n == 1})()\n" for n in range(3))
-    project.write({"flow.py": f"import meson\n@meson.workflow\ndef mixed():\n{body}"})
-    warned = project.start("mesonctl", "check", "flow.py").stderr
-    assert "step s1 does not get the files of earlier scripts in copies" in warned
-    assert "step s2 does not get the files of step s1" in warned
 
 
 def test_second_run_in_a_folder_gets_a_warning(project):

@@ -2,9 +2,11 @@
 
 import os
 import re
+from contextlib import nullcontext
 
 import pytest
 from conftest import program
+from dynamic import import_text
 from test_scripts import fetch, run
 
 import meson
@@ -75,22 +77,46 @@ def test_retry_and_search_hand_their_files_on(project, dynamic, tmp_path_factory
     assert (meson.Run(id).retry().result / "seen").read_text() == "1\n1\n2\nrows--n=1"
 
 
-def test_script_that_lacks_earlier_files_gets_a_warning(project):
+_ROUNDS = "with meson.repeat(max_rounds={}) as loop: sh('a', 'true', {})(); loop.until(True)"
+_INNER = "meson.workflow(name='inner')(lambda: [sh('own', 'true', {})(), None][1])()"
+_FIRST, _LAST = "sh('first', 'true', {})()", "sh('last', 'true', {})()"
+
+
+@pytest.mark.parametrize(
+    ("lines", "lack"),
+    [
+        ([_ROUNDS.format(2, "")], "earlier rounds"),
+        ([_ROUNDS.format(1, "")], ""),
+        ([_ROUNDS.format(2, "inherit=False"), _LAST.format("")], ""),
+        ([_ROUNDS.format(2, "in_place=True")], ""),
+        ([_FIRST.format(""), _INNER.format("")], "its caller's scripts"),
+        ([_FIRST.format(""), _INNER.format("inherit=False")], ""),
+        ([_INNER.format(""), _LAST.format("")], "the workflow inner"),
+        ([_INNER.format(""), _LAST.format("inherit=False")], ""),
+        ([it.format("in_place=True") for it in (_FIRST, _INNER, _LAST)], ""),
+        ([_FIRST.format(""), _INNER.format("in_place=True")], "earlier scripts in copies"),
+        ([_FIRST.format(""), _LAST.format("in_place=True")], "earlier scripts in copies"),
+        ([_FIRST.format("in_place=True"), _LAST.format("")], "step first, which runs in place"),
+        (["for n in range(102): sh(f's{n}', 'true')()"], "so many earlier scripts"),
+        (["meson.Script(['true']).map(n=range(1001))", _LAST.format("")], ""),
+    ],
+)
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_script_that_would_lack_earlier_files_is_refused(tmp_path, lines, lack):
+    flow = import_text(tmp_path, "\n    ".join([f"{HEAD}\n@meson.workflow\ndef flow():", *lines])).flow
+    refused = pytest.raises(meson.MesonError, match=rf"in dynamic_\d+.py:\d+.* the files of {lack}.*inherit=False")
+    with refused if lack else nullcontext():
+        flow.definition()
+
+
+def test_cleanup_gets_the_files_of_earlier_scripts(project):
     body = """
-        with meson.repeat() as loop:
-            sh("epoch", "true")()
-            loop.until(loop.round > 1)
-        meson.run_workflow(meson.workflow(name="inner")(lambda: sh("own", "true")()))
-        with meson.parallel("any"):
-            sh("a", "true")()
-            sh("b", "true")()
-        sh("after", "true")()
-        sh("tidy", "true", cleanup=True)()
+        sh("rent", "echo 7 > machine")()
+        sh("train", "false")()
+        sh("release", "cp machine released", cleanup=True)()
     """
     id, printed = start(project, body)
-    assert meson.Run(id).state == "succeeded", printed
-    for lack in ("earlier rounds", "its caller's scripts", "the workflow inner", "earlier scripts, because it is a"):
-        assert f"does not get the files of {lack}" in printed
+    assert fetch(project, id, "release") == {"released": "7\n"}, printed
 
 
 @pytest.mark.parametrize("code", [0, 1])

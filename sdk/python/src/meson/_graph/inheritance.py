@@ -6,13 +6,15 @@ crates/executor/src/task/workdir/earlier.rs applies them. `_dynamic.inheritance`
 from __future__ import annotations
 
 import json
-import math
-import warnings
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
+from .. import MesonError
 from .._shipping.project import is_script
+from . import flow
+from .flow import Call
+from .placeholders import placeholders_in, source_of
 from .templates import _MAX_EXPRESSION, literal
 from .workdir import is_in_place
 
@@ -20,9 +22,9 @@ FILES, ORDER = "earlier_files", "earlier_order"
 # A field of a script's step until `connect` removes it: the paths for which `data` names a value of the run.
 CHOSEN = "(chosen)"
 MAX_SCRIPTS = 100
-_MAX_ITERATIONS = 1_000
 REMEDY = "pass the files that it needs in `data`, and set inherit=False"
-OWN_FOLDERS = "give each trial its own folder with {trial}, pass `best.trial`, and set inherit=False"
+_OWN_FOLDERS = "give each trial its own folder with {trial} and pass `best.trial`, or set inherit=False"
+_ONE_WORKFLOW = "remove @workflow from the called function, or pass the files as values and set inherit=False"
 SAME_MODE = "run all in place or all in copies, or set inherit=False"
 # See `graph` in `lowering`.
 GraphOf = Callable[[int], list[tuple[int, list[int]]]]
@@ -57,37 +59,35 @@ def hands_on(step: dict[str, Any]) -> bool:
     return is_script(step) and "files" in step.get("outputs", ())
 
 
-def connect(nodes: list[dict[str, Any]], graph: GraphOf) -> None:
-    """Adds the inputs to the nodes of a definition. Warns where a script does not get what it would in a shell."""
-    if _has_scripts(nodes):
-        walk = _Walk(nodes, graph)
-        walk.visit(0, frozenset(), (), False)
-        for lack, step in walk.lacks.items():
-            warnings.warn(f"step {step} does not get the files of {lack}", stacklevel=1)
+def connect(nodes: list[dict[str, Any]], parts: Sequence[flow.Part], graph: GraphOf) -> None:
+    """Adds the inputs to the nodes of a definition. `parts` has the part of the flow for each node.
+
+    Raises:
+        MesonError: A script would lack files that it has in a shell.
+    """
+    if any(_scripts_of(it) for it in parts if isinstance(it, Call)):
+        _Walk(nodes, parts, graph).visit(0, frozenset(), (), False)
 
 
-def _has_scripts(nodes: list[dict[str, Any]]) -> bool:
-    steps = [it["kind"]["step"] for it in nodes if "step" in it["kind"]]
-    return any(is_script(it) or _calls_scripts(it) for it in steps)
+def _scripts_of(call: Call) -> list[Call]:
+    """Returns the script itself, or those of a called graph."""
+    if call.workflow:
+        return [script for it in flow.calls(call.workflow.flow) for script in _scripts_of(it)]
+    return [call] if is_script(call.fields) else []
 
 
-def _calls_scripts(step: dict[str, Any]) -> bool:
-    called = step["kind"].get("workflow") if isinstance(step["kind"], dict) else None
-    return called is not None and _has_scripts(called["definition"].get("nodes", []))
+def _refuse(call: Call, lack: str) -> NoReturn:
+    raise MesonError(f"cannot run step {call.name}{call.place}: it would not get the files of {lack}")
 
 
 class _Walk:
-    def __init__(self, nodes: list[dict[str, Any]], graph: GraphOf) -> None:
+    def __init__(self, nodes: list[dict[str, Any]], parts: Sequence[flow.Part], graph: GraphOf) -> None:
         self._nodes, self._graph = nodes, graph
+        self._calls = {number: it for number, it in enumerate(parts) if isinstance(it, Call)}
         self._scripts: dict[int, Earlier] = {}
-        # The steps whose files no script gets, with their descriptions.
+        # The steps whose files no copy gets, each with its description and the remedy.
         self._hidden: dict[int, str] = {}
-        self._searches: dict[str, int] = {}
         self._in_place: set[int] = set()
-        self._placed_searches: set[int] = set()
-        self._lengths: dict[int, int] = {}
-        # The first step for each warning.
-        self.lacks: dict[str, str] = {}
 
     def visit(self, number: int, before: frozenset[int], loops: tuple[int, ...], repeats: bool) -> frozenset[int]:
         """Returns the scripts that have ended after a node, if those in `before` have ended at its start."""
@@ -103,65 +103,67 @@ class _Walk:
             for child, after in graph:
                 ends.append(self.visit(child, before.union(*(ends[it] for it in after)), loops, repeats))
             return before.union(*ends)
-        if kind == "for_each":
-            lengths = [len(values.get("literal", [None])) for _, values in fields["over"]]
-            self._lengths[number] = max(lengths) if fields.get("zip") else math.prod(lengths)
-            loops = (*loops, number)
+        loops = (*loops, number) if kind == "for_each" else loops
+        repeats |= kind == "repeat" and fields["max_rounds"] > 1
         children = fields.get("branches") or filter(None, map(fields.get, ("body", "then", "otherwise")))
-        return before.union(*(self.visit(it, before, loops, repeats or kind == "repeat") for it in children))
+        return before.union(*(self.visit(it, before, loops, repeats) for it in children))
 
     def _step(
         self, number: int, step: dict[str, Any], before: frozenset[int], loops: tuple[int, ...], repeats: bool
     ) -> frozenset[int]:
-        name, chosen = step["name"], step.pop(CHOSEN, None)
-        if is_in_place(step):
-            if chosen is not None and before - self._in_place:
-                self.lacks.setdefault(f"earlier scripts in copies; {SAME_MODE}", name)
-            if chosen is not None and before & self._placed_searches:
-                self.lacks.setdefault(f"the best trial, but of the last one that has written them; {OWN_FOLDERS}", name)
-            self._in_place.add(number)
-            if "search" in step:
-                self._placed_searches.add(number)
-                self._searches[name] = number
-                self._hidden.update({} if hands_on(step) else {number: f"step {name}, which runs in place"})
-                return before | {number}
-            if not hands_on(step):
-                self._hidden[number] = f"step {name}, which runs in place without `keep`"
-                return before | {number}
-        elif chosen is not None:
-            if repeats:
-                self.lacks.setdefault(f"earlier rounds; use `while` in a dynamic workflow, or {REMEDY}", name)
-            self._give(step, before, loops, chosen)
-        searched = step["inputs"]["of"][3:-2].strip() if step["kind"] == {"builtin": "best_trial"} else ""
-        is_best = searched in self._searches
-        if is_best and self._searches[searched] in self._in_place:
-            self._in_place.add(number)
-            is_best = self._searches[searched] not in self._hidden
-        if _calls_scripts(step):
-            self._hidden[number] = f"the workflow {name}"
-            if before:
-                self.lacks.setdefault("its caller's scripts; pass them as parameters, or call a plain function", name)
-        elif hands_on(step) and "search" in step:
-            self._searches[name] = number
+        call, chosen = self._calls[number], step.pop(CHOSEN, None)
+        scripts = _scripts_of(call.best_of or call)
+        for script in scripts if not call.best_of else ():
+            if CHOSEN in script.fields:
+                self._check(script, call, before, repeats)
+        if chosen is not None and not is_in_place(step):
+            self._give(call, step, before, loops, chosen)
+        # The files of a search are those of its step `best_trial`.
+        if not scripts or "search" in step:
             return before
-        elif hands_on(step) or is_best:
-            self._scripts[number] = Earlier(number, name, before, loops)
+        if all(is_in_place(it.fields) for it in scripts):
+            self._in_place.add(number)
+        if not call.workflow and hands_on(scripts[0].fields):
+            self._scripts[number] = Earlier(number, step["name"], before, loops)
+        elif number in self._in_place:
+            self._hidden[number] = f"step {(call.best_of or call).name}, which runs in place; {SAME_MODE}"
+        elif any(hands_on(it.fields) for it in scripts):
+            self._hidden[number] = f"the workflow {call.name}; {_ONE_WORKFLOW}"
         else:
             return before
         return before | {number}
 
-    def _give(self, step: dict[str, Any], before: frozenset[int], loops: tuple[int, ...], chosen: list[str]) -> None:
-        scripts = [self._scripts[it] for it in sorted(before) if it in self._scripts]
-        lacks = [self._hidden[it] for it in before if it in self._hidden]
-        iterations = sum(math.prod(self._lengths[loop] for loop in it.loops if loop not in loops) for it in scripts)
+    def _check(self, script: Call, call: Call, before: frozenset[int], repeats: bool) -> None:
+        """`call` is the script itself, or the call of its workflow."""
+        if is_in_place(script.fields):
+            if before - self._in_place:
+                _refuse(script, f"earlier scripts in copies; {SAME_MODE}")
+            # After a search, the folder has the files of the last trial.
+            last = self._calls[max(before)] if before else None
+            if last and last.best_of and not self._uses(call, last):
+                _refuse(script, f"the best trial, but of the last one; {_OWN_FOLDERS}")
+        elif repeats:
+            _refuse(script, f"earlier rounds; use `while` in a dynamic workflow, or {REMEDY}")
+        elif call.workflow and before:
+            _refuse(script, f"its caller's scripts; {_ONE_WORKFLOW}")
+        elif hidden := before & self._hidden.keys():
+            _refuse(script, self._hidden[min(hidden)])
+
+    def _uses(self, call: Call, earlier: Call) -> bool:
+        """Returns whether a value of the earlier step reaches the call, also through other steps."""
+        reached = {earlier}
+        for it in self._calls.values():
+            if reached.intersection(map(source_of, placeholders_in([flow.uses(it), *map(flow.uses, it.blocks)]))):
+                reached.add(it)
+        return call in reached
+
+    def _give(
+        self, call: Call, step: dict[str, Any], before: frozenset[int], loops: tuple[int, ...], chosen: list[str]
+    ) -> None:
+        scripts = [self._scripts[it] for it in sorted(before)]
         files = ",".join(f"steps[{json.dumps(it.step)}].files" for it in scripts)
-        if scripts and step.get("cleanup"):
-            # A retry would repeat each step whose output a cleanup gets.
-            lacks.append("earlier scripts, because it is a cleanup")
-        elif len(scripts) > MAX_SCRIPTS or iterations > _MAX_ITERATIONS or len(files) + 4 > _MAX_EXPRESSION:
-            lacks.append("earlier scripts, because they are too many")
-        elif scripts:
+        if len(scripts) > MAX_SCRIPTS or len(files) + 4 > _MAX_EXPRESSION:
+            _refuse(call, f"so many earlier scripts; run them with `map`, or {REMEDY}")
+        if scripts:
             given = {FILES: f"${{{{ [{files}] }}}}", ORDER: literal(order(scripts, chosen, loops))}
             step["inputs"] = {**step.get("inputs", {}), **given}
-        for lack in lacks:
-            self.lacks.setdefault(f"{lack}; {REMEDY}", step["name"])

@@ -37,7 +37,7 @@ def nodes(
     limits.check_nodes(len(names) + 1)
     lowering = _Lowering({*names, *taken, *later}, params, compiler)
     lowering.visit(_normal(flow), None)
-    inheritance.connect(lowering.nodes, lowering.graph)
+    inheritance.connect(lowering.nodes, lowering.parts, lowering.graph)
     limits.check_nodes(len(lowering.nodes))
     return lowering.nodes
 
@@ -77,7 +77,7 @@ class _Lowering:
     def __init__(self, steps: set[str], params: list[Parameter], compiler: Compiler) -> None:
         self.nodes: list[dict[str, Any]] = []
         self._compiler = compiler
-        self._parts: list[Part] = []
+        self.parts: list[Part] = []
         # The names of steps, and of the variables of loops around the current part.
         self._taken = steps
         # The values that a function finds without an input, by name: parameters, and the variables of loops around it.
@@ -88,7 +88,7 @@ class _Lowering:
         number = len(self.nodes)
         node: dict[str, Any] = {"parent": parent}
         self.nodes.append(node)
-        self._parts.append(part)
+        self.parts.append(part)
         if isinstance(part, Call):
             node["kind"] = {"step": self._step(part)}
         elif isinstance(part, Parallel):
@@ -110,10 +110,10 @@ class _Lowering:
 
     def graph(self, number: int) -> list[tuple[int, list[int]]]:
         """Returns the nodes in a parallel block, each with the positions of those that it waits for. Empty: it is no graph."""
-        block = self._parts[number]
+        block = self.parts[number]
         if not isinstance(block, Parallel) or not edges.is_graph(block):
             return []
-        numbers = {id(part): at for at, part in enumerate(self._parts)}
+        numbers = {id(part): at for at, part in enumerate(self.parts)}
         return [(numbers[id(part)], after) for part, after in zip(*edges.graph(block))]
 
     def _repeat(self, loop: Repeat, number: int) -> dict[str, Any]:
