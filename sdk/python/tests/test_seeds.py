@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from conftest import Cluster
 from dynamic import load
+from project import Project
 
 _SEEDED = """
 import random, types
@@ -76,3 +77,18 @@ def test_warm_process_without_a_seed_repeats_no_numbers(flow: Flow) -> None:
     workflow = flow("return draw.map([1], max_parallel=1)", "warm=True", top)
     rows = [*workflow.submit().result, *workflow.submit().result]
     assert [len(set(it)) for it in zip(*rows)] == [2] * 5
+
+
+def test_warm_iterations_draw_different_numbers_from_generators_of_a_notebook(project: Project) -> None:
+    cells = """
+        import random, numpy as np
+        own, old, modern = random.Random(1), np.random.RandomState(1), np.random.default_rng()
+
+        @step(warm=True)
+        def draw(n):
+            return [own.random(), old.rand(), modern.random()]
+
+        rows = workflow(name="draws")(lambda: draw.map([1, 2, 3], max_parallel=3)).submit().result
+        print([len(set(it)) for it in zip(*rows)])
+    """
+    assert project.run(*project.notebook(cells)) == "[3, 3, 3]"

@@ -51,6 +51,8 @@ class Generators:
     def __exit__(self, error: object, *_: object) -> None:
         if self._is_warm:
             _set_method(sys.modules["random"], self._original)
+        # A notebook has sent the states of its generators, so all processes start with the same ones.
+        self._is_warm &= "__notebook__" not in sys.modules.keys() - self._before
         if not error:
             values = {id(it): it for it in self._candidates()}
             self._found = [found for it in values.values() if (found := self._describe(it))]
@@ -69,7 +71,7 @@ class Generators:
 
     def _describe(self, it: Any) -> tuple[bytes, Callable[[int], object]] | None:
         if _is_a(it, "random", "Random") and not _is_a(it, "random", "SystemRandom"):
-            is_chosen = self._is_chosen.get(id(it), not self._is_warm)
+            is_chosen = not self._is_warm or self._is_chosen.get(id(it))
             return (b"%d" % hash(it.getstate()[1]), it.seed) if is_chosen else None
         if _is_a(it, "numpy.random", "Generator") or _is_a(it, "numpy.random", "RandomState"):
             bits = it._bit_generator
