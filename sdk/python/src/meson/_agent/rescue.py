@@ -32,7 +32,11 @@ def rescue(work: dict[str, object]) -> str:
     except Exception as error:
         print(f"meson: cannot keep the work of the step: {error}", file=sys.stderr)
         return ""
-    return f'; its work is in run.checkpoint("{os.environ.get("MESON_STEP")}") / "{FOLDER}"'
+    command = f"mesonctl checkpoint {os.environ['MESON_RUN']} {os.environ['MESON_STEP']}"
+    if iteration := os.environ.get("MESON_ITERATION"):
+        command += f" --iteration {iteration}"
+    # The error of a run keeps only the start and the end of a long line.
+    return f"; get its work with `{command}`"
 
 
 def _save(value: object, target: str) -> None:
