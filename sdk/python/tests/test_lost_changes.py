@@ -1,6 +1,8 @@
 """A step that would lose a change fails, and keeps its work. Scratch data only gets a hint."""
 
 import pickle
+import re
+import shlex
 import textwrap
 import warnings
 from pathlib import Path
@@ -15,7 +17,7 @@ import meson
 from meson._runtime.mutation import watch_arguments
 
 _STEPS = """
-import pandas, scipy.sparse
+import copy, numpy, pandas, random, scipy.sparse
 from types import SimpleNamespace
 from meson import for_each
 
@@ -72,6 +74,23 @@ def clean(rows):
 def use(*values):
     return len(values)
 
+@step
+def draw(source, n=1):
+    return [getattr(source, "rng", source).random() for _ in range(n)]
+
+@step
+def draw_from_copy(source, n):
+    return copy.deepcopy(source).random()
+
+@step
+def take(source, n):
+    return next(source)
+
+@step
+def trial(source, n):
+    meson.log(step=0, loss=source.random())
+    return n
+
 def helper(table):
     return scratch(table)
 
@@ -88,6 +107,16 @@ _CASES = [
     ("it = table(); unused = helper(it); return use(it)", "fails"),
     ("it = table(); return use(scratch(it), it)", "hint"),
     ("it = table(); sum = helper(it); return use(sum, it)", "hint"),
+    ("return draw.partial(source=numpy.random.default_rng(0)).map(n=[1, 2])", "fails"),
+    ("return draw.partial(source=SimpleNamespace(rng=random.Random(0))).map(n=[1, 2])", "fails"),
+    ("it = random.Random(0); return [draw(it), draw(it)]", "fails"),
+    ("return take.partial(source=iter([1, 2])).map(n=[1, 2])", "fails"),
+    ("it = Mean(); it.rng = random.Random(0); return draw.partial(source=it).map(n=[1, 2])", "hint"),
+    ("it = SimpleNamespace(rng=random.Random(0)); return use(draw(it), it)", "hint"),
+    ("return draw.map(numpy.random.default_rng(0).spawn(2))", "silent"),
+    ("return draw.partial(source=random.Random(0)).map(n=[1])", "silent"),
+    ("return draw_from_copy.partial(source=random.Random(0)).map(n=[1, 2])", "silent"),
+    ("trial.partial(source=random.Random(0)).search({'n': [1, 2]}, minimize='loss', trials=2)", "silent"),
     ("it = Net(); evaluate(it); return use(it)", "silent"),
     ("it = scipy.sparse.csr_matrix(([1.0, 2.0], [1, 0], [0, 2])); total(it); return use(it)", "silent"),
 ]
@@ -115,12 +144,29 @@ def test_only_a_change_that_matters_fails(tmp_path: Path, body: str, expected: s
     assert found == expected
 
 
-def test_failed_step_keeps_its_model_and_its_result(tmp_path: Path) -> None:
-    run = flow_with(tmp_path, "it = Mean(); return use(fit.with_options(retries=2)(it), it)").submit()
-    with pytest.raises(meson.RunFailed, match=r'argument `model`.*run.checkpoint\("fit"\) / "lost-change"'):
+@pytest.mark.parametrize(
+    ("body", "is_dynamic"),
+    [
+        ("it = Mean(); return use(fit.with_options(retries=2)(it), it)", False),
+        ("it = [Mean(), Mean()]; return use(fit.map(it), it[1])", False),
+        ("it = Mean(); fit(Mean()); return use(fit(it), it)", True),
+    ],
+)
+def test_error_has_the_command_for_the_work_of_the_step(project: Project, body: str, is_dynamic: bool) -> None:
+    run = flow_with(project.folder, body, is_dynamic).submit()
+    with pytest.raises(meson.RunFailed, match="argument `model`") as failure:
         run.wait(show=False)
-    kept = {it.stem: pickle.loads(it.read_bytes()) for it in (run.checkpoint("fit") / "lost-change").iterdir()}
-    assert (kept["result"], kept["model"].mean, run._step("fit")["attempts"]) == (0.9, 2, 1)
+    [command, *_] = re.findall("`(mesonctl checkpoint .*?)`", str(failure.value))
+    project.run(*shlex.split(command))
+    kept = {it.stem: pickle.loads(it.read_bytes()) for it in (project.folder / "checkpoint/lost-change").iterdir()}
+    assert (kept["result"], kept["model"].mean) == (0.9, 2)
+    assert "retries" not in body or run._step("fit")["attempts"] == 1
+
+
+def test_each_iteration_that_draws_from_a_shared_generator_fails(tmp_path: Path) -> None:
+    run = flow_with(tmp_path, "return draw.partial(source=random.Random(0)).map(n=[0, 1])").submit()
+    with pytest.raises(meson.RunFailed, match="the same values"):
+        run.wait(show=False)
 
 
 def test_each_iteration_is_checked(tmp_path: Path) -> None:

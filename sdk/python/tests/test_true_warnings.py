@@ -131,7 +131,7 @@ _DYNAMIC = [
 ]
 FAILED = object()
 # The steps of these only change scratch data, and the workflow uses their results.
-_HINTED = ("return [add(values) for", "generator=")
+_HINTED = ("return [add(values) for",)
 # Plain Python for the blocks of a graph.
 _PLAIN = {"with when": "if ", "with otherwise()": "else"}
 

@@ -74,10 +74,11 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
     if before_call:
         before_call()
     used_again = os.environ.get(USED_AGAIN, "")
-    # The iterations of a loop in a graph get the same generators and hints, so the first one is enough for these.
+    # The iterations of a loop in a graph get the same hints, so the first one is enough for these.
     is_first = function.is_exact or not os.environ.get("MESON_ITERATION", "").strip("0-")
     if not is_first and not any(name and kind != "streams" for name, _, kind, _ in json.loads(used_again or "[]")):
-        used_again = ""
+        # Only a pickle can have a generator or an iterator.
+        used_again = used_again if "meson._values.pickles" in sys.modules else ""
     lost_changes = function.watch(arguments, positional, named, used_again)
     result = function.call(positional, named, os.environ.get("MESON_START") == "warm")
     try:

@@ -27,6 +27,8 @@ _MAX_ITEMS, _FEW_ITEMS = 100_000, 61
 FILES, STREAMS = "files", "streams"
 # The kind of the entry without an argument. Definitions from release 0.6 lack it, and their steps only warn.
 RESULT_USED, RESULT_IGNORED = "result used", "result ignored"
+# The user of a value that all passes of a loop get.
+NEXT_ITERATION = "the next iteration"
 _ABSENT = object()
 
 
@@ -233,6 +235,15 @@ class _Watched:
         is_replaced = _marks([_part(self._arguments.get(self.name), self._path)]) != _marks([self._part])
         return [self._arguments[self.name]] if is_replaced else found
 
+    def repeats_values(self, changed: list[object]) -> bool:
+        """Returns whether its later user would get the values that this step has taken from a generator or iterator.
+
+        Another step may not draw from a part of its argument. A model is also right with the same random state.
+        """
+        is_model = hasattr(type(self._part), "fit") or is_a(self._part, "torch.nn", "Module")
+        is_drawn_again = _is_stream(self._part) or (self.user == NEXT_ITERATION and not is_model)
+        return is_drawn_again and any(map(_is_stream, changed))
+
     def has_learned(self) -> bool:
         return not self.kind and (_marks(self._now_learned()) != _marks(self._learned) or bool(self._weights.changed()))
 
@@ -264,11 +275,15 @@ def watch_arguments(
             user = f", but {it.user} uses the value again" if it.user else ""
             remedy = "pass its result on" if is_returned else "return the value and pass that on"
             remedy += ", or change a copy" if it.kind != FILES else ", or pass its absolute path as a string"
-            hints.append(
-                f"{function}(){place} {change}{user}; a step has its own copy, so the change is lost; {remedy}"
-            )
+            problem = f"{change}{user}; a step has its own copy, so the change is lost; {remedy}"
+            if repeats := it.repeats_values(changed):
+                problem = (
+                    f"draws from its argument `{it.name}`, but the change is lost, so {it.user} would get the same "
+                    "values; pass each call its own seed, generator or list"
+                )
+            hints.append(f"{function}(){place} {problem}")
             is_purpose = (use == RESULT_IGNORED or is_nothing) and not all(map(it.snapshot.may_be_cache, changed))
-            if use and (is_purpose or it.kind == FILES or it.has_learned()):
+            if use and (is_purpose or repeats or it.kind == FILES or it.has_learned()):
                 errors.setdefault(it.name, hints[-1])
         if errors:
             error = LostChangeError(next(iter(errors.values())))

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ..._runtime.mutation import FILES, RESULT_IGNORED, RESULT_USED, STREAMS
+from ..._runtime.mutation import FILES, NEXT_ITERATION, RESULT_IGNORED, RESULT_USED, STREAMS
 from ..._shipping.returned import NAME, OTHERWISE
 from .. import flow
 from ..flow import Call, ForEach, LoopVariable, Parameter, Repeat, When
@@ -66,13 +66,15 @@ def note_constants(call: Call, position: Callable[[], Position]) -> None:
 
 def note_own_uses(call: Call, is_of_user: Callable[[str], bool] = lambda _: True) -> None:
     """Notes the arguments that the other passes of a loop get too, and the files of the user, which outlive the run."""
-    loops = [it for it in call.blocks if isinstance(it, (Repeat, ForEach))]
+    # The trials of a search are compared, so they keep the same random state.
+    around = call.blocks[:-1] if "search" in call.fields else call.blocks
+    loops = [it for it in around if isinstance(it, Repeat) or (isinstance(it, ForEach) and it.length() != 1)]
     for name, value in call.given.items():
         for loop in loops:
             for path, part in parts(value, lambda it, loop=loop: not _is_older(it, loop)):  # type: ignore[misc]
                 if _is_older(part, loop):
                     # The iterations of a `for_each` are independent, but a shared generator repeats its numbers.
-                    _add(call, name, path, "the next iteration", STREAMS if isinstance(loop, ForEach) else "")
+                    _add(call, name, path, NEXT_ITERATION, STREAMS if isinstance(loop, ForEach) else "")
         for path, part in parts(value):
             source = source_of(part) if isinstance(part, Placeholder) else None
             # The value of a deployment or a command line is unknown here.
@@ -155,7 +157,7 @@ class _Backward:
             self._when(part, later)
         else:
             if isinstance(part, Repeat):
-                _use_all(later, [*placeholders_in([it.arguments["next"] for it in part.carried])], "the next iteration")
+                _use_all(later, [*placeholders_in([it.arguments["next"] for it in part.carried])], NEXT_ITERATION)
                 _use_all(later, part.condition, _FUNCTION)
             for inner in reversed(part.parts):
                 self.visit(inner, later)
