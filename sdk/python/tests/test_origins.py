@@ -32,8 +32,9 @@ def project(tmp_path_factory):
         "optional-1": 'Provides-Extra: fast\nRequires-Dist: My.Fork>=1; extra == "fast"',
         "indirect-1": "Requires-Dist: optional[fast]",
         "patched-1+ours": "",
-        "plain-1+cu121": "",
+        "plain-1+pt24cu121": "",
         "edited-1": "",
+        "shared-1": "",
     }
     for full, fields in packages.items():
         name, version = full.split("-")
@@ -47,11 +48,16 @@ def project(tmp_path_factory):
             for path, text in files.items():
                 wheel.writestr(path, text)
     project.run("uv", "venv", "--python", sys.executable, "venv")
-    names = "./my_fork-1-py3-none-any.whl", "indirect", "patched", "plain", "edited"
+    names = "./my_fork-1-py3-none-any.whl", "indirect", "patched", "plain", "edited", "shared"
     project.run("uv", "pip", "install", "--python=venv", "--no-cache", "--no-index", "--find-links=.", *names)
     [installed] = project.folder.glob("venv/lib/*/site-packages")
     (installed / "edited.py").write_text("FIXED = True")
     (installed / "plain.py").touch()
+    # Another distribution has the same module, as the variants of OpenCV do.
+    (installed / "shared.py").write_text("HEADLESS = True")
+    (installed / "variant-1.dist-info").mkdir()
+    (installed / "variant-1.dist-info/METADATA").write_text("Metadata-Version: 2.1\nName: variant\nVersion: 1\n")
+    (installed / "variant-1.dist-info/RECORD").write_text("shared.py,,\n")
     return project
 
 
@@ -60,9 +66,9 @@ def project(tmp_path_factory):
     [
         ("my_fork", 1, "you have installed my-fork from a file"),
         ("indirect", 1, "you have installed my-fork from a file"),
-        ("patched", 0, "not your build +ours"),
-        ("edited", 0, "without your change of edited.py"),
-        ("optional, plain", 0, ""),
+        ("patched", 1, "not your build +ours"),
+        ("edited", 1, "without your change of edited.py"),
+        ("optional, plain, shared", 0, ""),
     ],
 )
 def test_only_needed_packages_of_other_origins_are_named(project, imports, code, message):

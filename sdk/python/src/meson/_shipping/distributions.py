@@ -7,8 +7,7 @@ import csv
 import hashlib
 import os
 import re
-import warnings
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -21,8 +20,8 @@ if TYPE_CHECKING:
 # The name, the extras and the marker of a requirement.
 _REQUIREMENT = re.compile(r"\s*([\w.-]+)\s*(?:\[([^\]]*)\])?[^;]*;?(.*)")
 _EXTRA = re.compile(r"""\bextra\s*==\s*["']([^"']*)""")
-# Local versions that only name the hardware of a build.
-_HARDWARE = re.compile(r"(cpu|xpu|cu|cuda|rocm)[\d.]*")
+# Local versions that only name the platform of a build, like `cu121`, `pt24cpu` and `ubuntu1`.
+_PLATFORM = re.compile(r"(?<![a-z])(cpu|xpu|cu(?=\d)|cuda|rocm|mkl|dfsg|ds|ubuntu|computecanada)(?![a-z])")
 _REMEDY = "replace `same_packages` by `requirements` or `lock`, and name its source in that file"
 
 
@@ -56,14 +55,14 @@ def with_dependencies(names: Iterable[str], found: dict[str, Distribution]) -> s
     return {name for name, _ in seen}
 
 
-def check_origin(name: str, distribution: Distribution) -> None:
+def check_origin(name: str, distribution: Distribution, found: dict[str, Distribution]) -> None:
     """Refuses a distribution that is not from an index, where its name and version can mean other code.
 
     https://packaging.python.org/en/latest/specifications/direct-url/
     """
     # conda leaves the folder of its build there.
-    is_conda = (distribution.read_text("INSTALLER") or "").strip() == "conda"
-    is_direct = distribution.read_text("direct_url.json") is not None and not is_conda
+    installer = (distribution.read_text("INSTALLER") or "").strip()
+    is_direct = distribution.read_text("direct_url.json") is not None and installer != "conda"
     # Eggs and `setup.py develop` have no such file.
     if is_direct or not is_library_folder(str(distribution.locate_file(""))):
         raise MesonError(
@@ -71,17 +70,23 @@ def check_origin(name: str, distribution: Distribution) -> None:
             f"would take the package with this name from their index; {_REMEDY}"
         )
     public, _, local = distribution.version.partition("+")
-    if local and not _HARDWARE.fullmatch(local):
-        message = f"steps get {name} {public} from the index, and not your build +{local}; to use yours, {_REMEDY}"
-        warnings.warn(message, stacklevel=1)
-    # This is no error, because another distribution may have overwritten the file.
-    elif not is_conda and (edited := _edited_module(distribution)):
-        message = f"steps get {name} from the index, without your change of {edited}; to use yours, {_REMEDY}"
-        warnings.warn(message, stacklevel=1)
+    if local and not _PLATFORM.search(local):
+        raise MesonError(
+            f"cannot use `same_packages`: steps would get {name} {public} from the index, and not your build +{local}; "
+            f"{_REMEDY}"
+        )
+    # These installers patch files themselves.
+    for path in _edited_modules(distribution) if installer not in ("conda", "debian", "rpm") else ():
+        # Another distribution may have overwritten the file.
+        if not any(f"\n{path}," in f"\n{it.read_text('RECORD')}" for other, it in found.items() if other != name):
+            raise MesonError(
+                f"cannot use `same_packages`: steps would get {name} from the index, without your change of {path}; "
+                f"install it again, or {_REMEDY}"
+            )
 
 
-def _edited_module(distribution: Distribution) -> str | None:
-    """Returns a module that differs from its digest in RECORD. Reads only newer files, and those with another size.
+def _edited_modules(distribution: Distribution) -> Iterator[str]:
+    """Returns the modules that differ from their digests in RECORD. Reads only newer files, and those of another size.
 
     https://packaging.python.org/en/latest/specifications/recording-installed-packages/#the-record-file
     """
@@ -101,8 +106,7 @@ def _edited_module(distribution: Distribution) -> str | None:
                 with open(full, "rb") as file:
                     found = base64.urlsafe_b64encode(hashlib.sha256(file.read()).digest()).decode()
                 if digest.rstrip("=") != f"sha256={found.rstrip('=')}":
-                    return path
-    return None
+                    yield path
 
 
 def _normalized(name: str) -> str:

@@ -38,7 +38,7 @@ def add(definition: dict[str, Any], project: Project, of_values: Iterable[str]) 
         # Modules from the bundle and from the executor come before those of the environment.
         modules = {name.replace("-", "_"), *distributions.modules_of(found[name])}
         if name in needed or not ("meson" in modules or any(map(project.sends, modules))):
-            distributions.check_origin(name, found[name])
+            distributions.check_origin(name, found[name], found)
     # An index has no local versions, like 2.5.0+cpu.
     versions = {name: it.version.partition("+")[0] for name, it in found.items()}
     files = {
