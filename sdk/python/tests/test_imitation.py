@@ -2,7 +2,6 @@
 
 import bdb
 import os
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -97,15 +96,15 @@ def test_deciding_side_of_a_condition_hides_errors(both):
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ({"timeout": "1h"}, "ignores the timeout"),
-        ({"gang": meson.gang(2)}, "only one task"),
-        ({"env": {"UNSET_TOKEN": meson.secret("token")}}, "cannot read a secret"),
-        ({"requirements": "requirements.txt"}, "does not install"),
+        ({"timeout": "1h"}, "`timeout`"),
+        ({"gang": meson.gang(2)}, "`gang`"),
+        ({"env": {"UNSET_TOKEN": meson.secret("token")}}, "variable UNSET_TOKEN"),
+        ({"requirements": "requirements.txt"}, "requirements.txt"),
     ],
 )
 def test_option_without_effect_gives_one_warning(options, message):
     inner = workflow(name="inner")(lambda: echo.with_options(**options).map([1, 2]))
-    with pytest.warns(UserWarning, match=rf"{message} .* step echo in test_imitation.py:\d+") as found:
+    with pytest.warns(UserWarning, match=rf"{message} of step echo in test_imitation.py:\d+") as found:
         assert local(lambda: [inner(), inner()]) == [[1, 2]] * 2
     assert [it.filename for it in found if it.category is UserWarning] == [__file__]
 
@@ -115,20 +114,29 @@ def test_secret_comes_from_the_own_environment(monkeypatch):
     assert local(lambda: echo.with_options(env={"VALUE": meson.secret("token")})()) == "mine"
 
 
-def test_race_and_variable_of_an_agent_give_warnings():
+def test_first_branch_wins_a_race():
     def race():
         with parallel("any"):
             return echo(1), echo(2)
 
-    with pytest.warns(UserWarning, match="in order"):
-        assert local(race) == (1, None)
-    with pytest.warns(UserWarning, match="does not set MESON_ITERATION"):
-        local(lambda: step(lambda: os.environ.get("MESON_ITERATION"))())
+    assert local(race) == (1, None)
 
 
-def test_comparison_of_two_files_gives_a_warning():
-    with pytest.warns(UserWarning, match="by path, not by content"):
-        local(lambda: echo(Path(__file__)) == echo(Path(__file__)))
+def test_files_are_compared_by_their_content(both, tmp_path):
+    for folder, text in ("a", "1"), ("b", "1"), ("c", "2"):
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "model").write_text(text)
+    (tmp_path / "other").write_text("1")
+
+    @workflow
+    def flow():
+        with parallel():
+            first, *others = (echo(tmp_path / it) for it in ("a/model", "b/model", "c/model", "other"))
+        return [first == it for it in others]
+
+    here, there = both(flow)
+    assert here.result == there.result
+    assert here.result[:2] == [True, False]
 
 
 def test_lost_change_of_an_argument_fails_the_step():
@@ -147,6 +155,6 @@ def test_lost_change_of_an_argument_fails_the_step():
         (numpy.array([2, 1, numpy.nan]), lambda it: it.sort()),
         (pandas.DataFrame({"a": [1, None]}), lambda it: it.insert(0, "b", 2)),
     ]:
-        with pytest.raises(meson.MesonError, match="changes its argument `data` and does not return it"):
+        with pytest.raises(meson.MesonError, match="its argument `data`.*the change is lost"):
             run(value, change)
         run(value, print)

@@ -67,8 +67,8 @@ def test_templates_match_the_examples(it):
     params = decode(rule("expressions")["params"])
     flow.__signature__ = inspect.Signature([inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in params])
     if it.get("only_rust"):
-        with pytest.warns(UserWarning, match="cannot evaluate"):
-            assert workflow(flow).local(**params).result == it["text"]
+        with pytest.raises(meson.MesonError, match="cannot evaluate.*use submit"):
+            workflow(flow).local(**params)
     else:
         with refused_if(it["value"] is None):
             assert workflow(flow).local(**params).result == it["value"]

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import math
 import operator
+import os
 import re
 from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
 
-from .._values.forms import FLOAT, is_file
+from .._values.content import digest_of
+from .._values.forms import FILE, FLOAT, PART, is_file
 from .cel_syntax import Unsupported
 
 TYPES = {"bool": bool, "int": int, "double": float, "string": str, "list": list, "map": dict, "null_type": type(None)}
@@ -73,8 +75,15 @@ def binary(sign: str, a: Any, b: Any) -> Any:
     raise wrong(sign, a, b)
 
 
+def _identity(file: dict[str, Any]) -> object:
+    """Returns what a coordinator compares. The path is that of a copy."""
+    return os.path.basename(file[FILE]), file.get(PART), digest_of(file[FILE])
+
+
 def _is_equal(a: Any, b: Any) -> bool:
     a, b = plain(a), plain(b)
+    if is_file(a) and is_file(b):
+        return a == b or _identity(a) == _identity(b)
     if isinstance(a, list) and isinstance(b, list):
         return len(a) == len(b) and all(map(_is_equal, a, b))
     if isinstance(a, dict) and isinstance(b, dict):

@@ -1,21 +1,17 @@
-"""Warns about the parts of a workflow that `local()` cannot imitate."""
+"""Names the options of steps that `local()` ignores, as plain Python does."""
 
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from .._graph.flow import Call, Parallel, calls, parts_in
-from .._runtime.functions import unwrapped
+from .._graph.flow import Call, calls
 from .._runtime.warning import warn_user
 from .._shipping.bundle import SAME_PACKAGES
 
 if TYPE_CHECKING:
     from .._graph.flow import Part
-
-_OF_AGENTS = re.compile(r"MESON_(ITERATION|TASK|SANDBOX|PORTS|CHECKPOINT|(PARAM|ITEM|INPUT|ARTIFACT)_\w+)")
 
 
 class Differences:
@@ -26,40 +22,28 @@ class Differences:
 
     def report(self, flow: Part) -> None:
         steps: dict[str, list[Call]] = {}
-        for message, call in _of_flow(flow):
-            if (message, call.step.name) not in self._reported:
-                self._reported.add((message, call.step.name))
-                steps.setdefault(message, []).append(call)
-        for message, (first, *others) in steps.items():
+        for option, call in _of_flow(flow):
+            if (option, call.step.name) not in self._reported:
+                self._reported.add((option, call.step.name))
+                steps.setdefault(option, []).append(call)
+        for option, (first, *others) in steps.items():
             more = f" (and {len(others)} more)" if others else ""
-            warn_user("local() " + message.replace("{step}", f"step {first.name}{first.place}{more}"))
+            warn_user(f"local() ignores {option} of step {first.name}{first.place}{more}; use submit() to test it")
 
 
 def _of_flow(flow: Part) -> Iterator[tuple[str, Call]]:
-    for part in parts_in(flow):
-        if isinstance(part, Call):
-            yield from ((message, part) for message in _of_step(part))
-            yield from _of_flow(part.workflow.flow) if part.workflow else ()
-        elif isinstance(part, Parallel) and part.join != "all" and len(part.parts) > 1:
-            message = 'tries the branches of parallel("any") in order, from {step}; use submit() to get the fastest'
-            yield from ((message, call) for call in calls(part)[:1])
+    for call in calls(flow):
+        yield from ((option, call) for option in _of_step(call))
+        yield from _of_flow(call.workflow.flow) if call.workflow else ()
 
 
 def _of_step(call: Call) -> Iterator[str]:
     fields = call.fields
-    if "timeout" in fields:
-        yield "ignores the timeout of {step}; use submit() to test it"
-    if "max_silence" in fields:
-        yield "ignores `max_silence` of {step}; use submit() to test it"
+    yield from (f"`{it}`" for it in ("timeout", "max_silence", "image") if it in fields)
     if fields.get("gang", {}).get("tasks", 1) > 1:
-        yield "runs only one task of the gang of {step}, without variables like WORLD_SIZE; use submit() to test it"
-    for variable in sorted(it for it in fields.get("secrets", ()) if it not in os.environ):
-        yield f"cannot read a secret for {{step}}; set the variable {variable} yourself"
+        yield "`gang`"
     if call.step.packages and (file := call.step.packages[1]) != SAME_PACKAGES:
-        yield f"does not install {file} for {{step}}; install its packages yourself, or use submit()"
-    if "image" in fields:
-        yield "runs {step} with your Python, and not in its image; use submit() to test the image"
-    code = getattr(unwrapped(call.step)[-1], "__code__", None)
-    for name in code.co_consts if code else ():
-        if isinstance(name, str) and _OF_AGENTS.fullmatch(name) and name not in os.environ:
-            yield f"does not set {name} for {{step}}; pass the value as an argument, or use submit()"
+        yield file
+    yield from (
+        f"the secret in the unset variable {it}" for it in sorted(fields.get("secrets", ())) if it not in os.environ
+    )

@@ -19,10 +19,8 @@ from .._graph.placeholders import (
     keys_of,
     source_of,
 )
-from .._runtime.warning import warn_user
 from .._values import typed
 from .._values.forms import ARRAY, FILE, OBJECT, PART, TABLE, is_file
-from .._values.long import files_in
 from . import cel
 from .cel_functions import Failed
 from .cel_syntax import Unsupported, split
@@ -72,10 +70,6 @@ def _condition(condition: Computed, known: Known) -> Any:
 
     def source(operand: object) -> str:
         if isinstance(operand, Placeholder) and isinstance(inner := source_of(operand), Computed):
-            if sum(_has_files(it, known) for it in inner.operands) > 1:
-                warn_user(
-                    f"local() compares the files in `{inner.expression()}` by path, not by content; compare in a step"
-                )
             return inner.form.format(*map(source, inner.operands))
         name = f"operand{len(variables)}"
         variables[name] = partial(_operand, operand, known)
@@ -96,15 +90,6 @@ def _operand(value: object, known: Known) -> Any:
         raise Failed(f"{value!r} does not exist") from error
 
 
-def _has_files(value: object, known: Known) -> bool:
-    if not isinstance(value, Placeholder) or isinstance(source_of(value), Computed):
-        return False
-    try:
-        return any(files_in(_operand(value, known)))
-    except Failed:
-        return False
-
-
 def text(value: object, call: Call, known: Known) -> str:
     """Returns the value of a variable or another text of a step."""
     if isinstance(value, Text):
@@ -115,26 +100,25 @@ def text(value: object, call: Call, known: Known) -> str:
     try:
         return "".join(_expression(it, call, known) if is_source else it for it, is_source in split(str(value)))
     except Unsupported as error:
-        return _unchanged(str(value), call, error)
+        raise _unsupported(str(value), call, error) from None
 
 
 def _expression(source: str, call: Call, known: Known) -> str:
     try:
         return cel.printed(cel.evaluate(source, variables_of(known)))
     except Unsupported as error:
-        return _unchanged("${{" + source + "}}", call, error)
+        raise _unsupported(source.strip(), call, error) from None
     except Failed as error:
         raise MesonError(
             f"cannot evaluate `{source.strip()}` for step {call.name}{call.place}: {error}; correct the expression"
         ) from None
 
 
-def _unchanged(template: str, call: Call, error: Unsupported) -> str:
-    warn_user(
-        f"local() cannot evaluate {error}, so step {call.name}{call.place} gets the text `{template}`; "
+def _unsupported(source: str, call: Call, error: Unsupported) -> MesonError:
+    return MesonError(
+        f"cannot evaluate `{source}` for step {call.name}{call.place}: local() does not support {error}; "
         "use submit(), or compute the value in a step"
     )
-    return template
 
 
 def variables_of(known: Known) -> cel.Variables:
