@@ -17,7 +17,7 @@ aliases.promote batch_steps.batches batching.divide.divide batching.join.join ba
 batching.lists.read batching.parquet.divide batching.texts.divide branches.Branches bundle.Bundle call.main
 carry.Variables cells.Cells channel.Channel client.Client compiled.Compiled compiler.compile curves.rows
 display.display edges.Graph encoding.Pickle environment.main files.read_output flow.for_each fork_safety.Watcher
-forks.Template frames.assign functions.Function halving.Search left_behind.warn_about_files limits.check_nodes
+forks.Template frames.assign functions.Function halving.Search left_behind.mark_files limits.check_nodes
 local.LocalRun local_packages.add long.load lowering.nodes members.Members modules.Finder objects.restore
 options.cron packages.add parameters.bound pickles.load placeholders.Placeholder preload.plan programs.command
 project.Project proxy.is_loopback reach.Reach recording.record results.StepResult returned.chosen runs.Run

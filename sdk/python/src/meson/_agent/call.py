@@ -16,6 +16,7 @@ import time
 from .. import MesonError
 from .._runtime import PACKAGE
 from .._runtime.functions import USED_AGAIN, Function
+from .._runtime.left_behind import LeftBehind
 from .._runtime.sitecustomize import write_reason
 from .._values.values import Values, of_step, writer
 
@@ -80,6 +81,7 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
         # Only a pickle can have a generator or an iterator.
         used_again = used_again if "meson._values.pickles" in sys.modules else ""
     lost_changes = function.watch(arguments, positional, named, used_again)
+    left_behind = LeftBehind(_START)
     result = function.call(positional, named, os.environ.get("MESON_START") == "warm")
     try:
         if (warning := lost_changes(result)) and is_first:
@@ -88,6 +90,12 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
         from .rescue import rescue
 
         raise MesonError(f"{error}{rescue(vars(error)['work'])}") from None
+    try:
+        # A file can also be an output that the step declares.
+        if (hint := left_behind.check(result)) and is_first and not warning and not values.artifacts:
+            _warn(f"{function.name}() {hint}")
+    except MesonError as error:
+        raise _wrong(function, str(error)) from None
     # Only the first task of a gang has outputs.
     declared = [*values.outputs, *values.artifacts] if os.environ.get("MESON_GANG_RANK", "0") == "0" else []
     try:

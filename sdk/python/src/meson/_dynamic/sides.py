@@ -63,6 +63,10 @@ class Side:
                 with suppress(Exception):
                     self._read(it)
 
+    @property
+    def needs_seed(self) -> bool:
+        return self.draws and not self.seed and not self.has_generator
+
     def places(self, use: Use) -> set[Place]:
         """Returns the lines that change a value."""
         return {place for it, places in self.changes.items() if it.overlaps(use) for place in places}

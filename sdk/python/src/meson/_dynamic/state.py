@@ -161,8 +161,7 @@ class State:
                 )
 
     def _missed_settings(self, side: Side) -> Iterator[str]:
-        needs_seed = side.draws and not side.seed and not side.has_generator
-        if self._own.seed and needs_seed and _changed(_GENERATORS, self._generators):
+        if self._own.seed and side.needs_seed and _changed(_GENERATORS, self._generators):
             yield (
                 f"the workflow function has set a seed{self._own.seed}, but a step on a cluster has its own random "
                 "generators; pass the seed as an argument, and set it in the step"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from .. import MesonError
 from .._agent.call import module_name
 from .._runtime.functions import is_step, unwrapped
-from .._shipping import installed, left_behind, local_packages, private, syntax, targets, worktree
+from .._shipping import installed, left_behind, local_packages, private, targets, worktree
 from .._shipping.bundle import SAME_PACKAGES, Bundle
 from .._shipping.cells import Cells
 from .._shipping.code import describe
@@ -26,6 +26,7 @@ from .._values.pickles import NOTEBOOK, main_name
 from .._values.uploads import Uploads
 from . import catalog, flow, limits, lowering, packages, parameters
 from .checks.clocks import is_deploying
+from .checks.settings import Settings
 from .flow import Call, Recorded
 from .in_place import folder_at
 from .options import names_packages
@@ -135,7 +136,8 @@ class Compiler:
     def __init__(self, recorded: Recorded, uploads: Uploads) -> None:
         self.uploads = uploads
         self.project = Project(Bundle(_root(recorded)), is_live=True)
-        self._is_dynamic = any(call.options.get("dynamic") for call in _all_calls(recorded))
+        self._all_calls = _all_calls(recorded)
+        self._is_dynamic = any(call.options.get("dynamic") for call in self._all_calls)
         self._calls = flow.calls(recorded.flow)
         self._listed: set[str] = set()
         # The same without the copies of the project that scripts get.
@@ -254,6 +256,8 @@ class Compiler:
         """Adds the code that the steps need."""
         project, finder = self.project, self.project.finder()
         main = vars(sys.modules["__main__"])
+        if self._cells:
+            Settings(self._all_calls, self._cells.names).send(self._cells)
         own = [name.partition(".")[0] for module, name in self.uploads.code if module == NOTEBOOK]
         for name in sorted(own):
             self._cells = self._cells or Cells(main)
@@ -279,9 +283,6 @@ class Compiler:
                 self.bare.append((step, reach))
         # A script behaves as in a shell, and keeps what it writes.
         reaches = [Reach(finder) if is_script(step) else reach for step, reach in zip(steps_of(definition), reaches)]
-        left_behind.warn_about_files(reaches, project.bundle)
-        if self._cells:
-            left_behind.warn_about_settings(self._cells.statements(), reaches, "in the notebook")
-        elif os.path.isfile(main.get("__file__") or ""):
-            guards = filter(syntax.is_main_guard, syntax.parse(targets.module_of(main).source) or ())
-            left_behind.warn_about_settings(guards, reaches, 'below `if __name__ == "__main__":`')
+        left_behind.mark_files(reaches, project.bundle)
+        if not self._cells and os.path.isfile(main.get("__file__") or ""):
+            Settings(self._all_calls, main).refuse_below_guard()

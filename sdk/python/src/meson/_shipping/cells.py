@@ -31,7 +31,7 @@ class Cells:
     """Collects the code for some of the global `names` of a notebook."""
 
     def __init__(self, names: dict[str, Any], keeps_options: bool = False) -> None:
-        self._names = names
+        self.names = names
         # A dynamic workflow reads the options of its steps on an agent.
         self._keeps_options = keeps_options
         # The statements, by the name that they define.
@@ -45,7 +45,7 @@ class Cells:
         return "from __future__ import annotations\n\nimport meson as _meson\n" + "\n".join(parts) + "\n"
 
     def statements(self) -> list[ast.stmt]:
-        """Returns the statements of all cells."""
+        """Returns the statements of all cells, the newest first."""
         return [node for _, node in self._statements]
 
     def add(self, name: str) -> None:
@@ -53,13 +53,21 @@ class Cells:
         self._user = name
         self._add(name)
 
+    def has(self, name: str) -> bool:
+        return name in self._parts
+
+    def add_statement(self, node: ast.stmt) -> None:
+        """Adds a call for its effect, after everything that it uses."""
+        text = self._statement(node, None)
+        self._parts[text] = text
+
     def _refuse(self, name: str, problem: str, remedy: str = _REMEDY) -> MesonError:
         return MesonError(f"cannot run {self._user}() as a step: it uses `{name}` of the notebook, {problem}; {remedy}")
 
     def _add(self, name: str) -> None:
-        if name in self._parts or name not in self._names or name.startswith("__"):
+        if name in self._parts or name not in self.names or name.startswith("__"):
             return
-        value = self._names[name]
+        value = self.names[name]
         # IPython wraps `open`, so only the globals of that function show its origin.
         origin = value.__globals__.get("__name__") if isinstance(value, FunctionType) else type(value).__module__
         if str(origin).startswith("IPython.") or name == "get_ipython":
@@ -95,7 +103,7 @@ class Cells:
         places.append((module, own))
         for module, attribute in places:
             source = sys.modules.get(module or "")
-            if source and vars(source) is not self._names and getattr(source, attribute, self) is value:
+            if source and vars(source) is not self.names and getattr(source, attribute, self) is value:
                 return f"from {module} import {attribute} as {name}"
         return ""
 
@@ -104,7 +112,7 @@ class Cells:
         bindings = [it for it in self._bindings(name) if not isinstance(it[1], (ast.Import, ast.ImportFrom))]
         codes = [it.__code__ for it in self._functions(value)]
         made = [it for it in bindings if any(_contains(*it, code) for code in codes)]
-        is_own_class = isinstance(value, type) and value.__module__ == self._names.get("__name__")
+        is_own_class = isinstance(value, type) and value.__module__ == self.names.get("__name__")
         is_function = isinstance(value, FunctionType) or is_step(value) or "__wrapped__" in getattr(value, "__dict__", ())
         if not (is_function or is_own_class or type(value).__module__ == "typing"):
             return ""
@@ -115,7 +123,7 @@ class Cells:
         later = [it for it in bindings[: bindings.index(first)] if name in syntax.global_names(it[1])]
         is_wrapped = len(unwrapped(value)) > 1 or getattr(value, "__closure__", None)
         nodes = [first[1], *(node for _, node in reversed(later) if is_wrapped and isinstance(node, ast.Assign))]
-        if isinstance(value, FunctionType) and self._names.get(value.__name__, value) is not value and not is_wrapped:
+        if isinstance(value, FunctionType) and self.names.get(value.__name__, value) is not value and not is_wrapped:
             if isinstance(first[1], ast.Assign) and isinstance(first[1].value, ast.Name):
                 raise self._refuse(name, f"an earlier version of {value.__name__}()", "run the cell that sets it again")
         return "\n".join([*(self._statement(node, value) for node in nodes), *self._attributes(name, value)])
@@ -126,7 +134,7 @@ class Cells:
         for wrapper in unwrapped(value) if callable(value) else [getattr(value, "__func__", None)]:
             if isinstance(wrapper, FunctionType):
                 inside += [cell.cell_contents for cell in wrapper.__closure__ or () if _is_filled(cell)]
-                if wrapper.__globals__ is self._names:
+                if wrapper.__globals__ is self.names:
                     yield wrapper
         for inner in inside if depth < 4 else []:
             yield from self._functions(inner, depth + 1)
@@ -144,12 +152,12 @@ class Cells:
                 inner.annotation = None
         for name in sorted(syntax.global_names(used)):
             self._add(name)
-        for module in _submodules(node, self._names):
+        for module in _submodules(node, self.names):
             self._parts[f"import {module}"] = f"import {module} as _{module.replace('.', '_')}"
         return ast.unparse(node)
 
     def _is_table(self, annotation: ast.expr) -> bool:
-        values = [self._names.get(it.id) for it in ast.walk(annotation) if isinstance(it, ast.Name)]
+        values = [self.names.get(it.id) for it in ast.walk(annotation) if isinstance(it, ast.Name)]
         modules = [it.__name__ if isinstance(it, ModuleType) else getattr(it, "__module__", None) for it in values]
         return any(str(module).partition(".")[0] in ("pandas", "polars", "pyarrow") for module in modules)
 
@@ -157,7 +165,7 @@ class Cells:
         """Removes the options of `@step`, which have no effect on an agent. Sets the defaults that the function has."""
         for position, decorator in enumerate(node.decorator_list):
             first, *attributes = syntax.dotted(decorator) or [""]
-            found = self._names.get(first)
+            found = self.names.get(first)
             if isinstance(found, ModuleType) and attributes:
                 found = getattr(found, attributes[0], None)
             if found is sys.modules["meson._graph.steps"].step and not self._keeps_options:
@@ -178,7 +186,7 @@ class Cells:
         """Returns the expression for a default. The names in it may have other values by now."""
         if _is_literal(value):
             return ast.parse(repr(value), mode="eval").body
-        if isinstance(written, ast.Name) and self._names.get(written.id) is not value:
+        if isinstance(written, ast.Name) and self.names.get(written.id) is not value:
             return ast.parse(self._expression(f"{written.id} in {function}()", value), mode="eval").body
         return written
 
@@ -190,7 +198,7 @@ class Cells:
         lines = [f"{name}.{key} = {item!r}" for key, item in public.items() if _is_literal(item)]
         for key, item in vars(value).items():
             # A later cell has added this method.
-            if isinstance(item, FunctionType) and item is self._names.get(item.__qualname__, self):
+            if isinstance(item, FunctionType) and item is self.names.get(item.__qualname__, self):
                 self._add(item.__qualname__)
                 lines.append(f"{name}.{key} = {item.__qualname__}")
         return lines
@@ -241,8 +249,11 @@ def _statements(names: dict[str, Any]) -> Iterator[tuple[str, ast.stmt]]:
     for file in sorted(cells, key=lambda file: runs.get(cells[file].strip(), -1)):
         for top in syntax.parse(cells[file]) or ():
             for node in syntax.walk_scope(top):
-                if isinstance(node, (*syntax.Definition, ast.Assign, ast.AnnAssign, ast.Import, ast.ImportFrom, ast.Expr)):
+                if isinstance(node, (*syntax.Definition, ast.Assign, ast.AnnAssign, ast.Import, ast.ImportFrom)):
                     yield file, node
+            # A call in a block may not have run.
+            if isinstance(top, ast.Expr):
+                yield file, top
 
 
 def _contains(cell: str, node: ast.stmt, code: CodeType) -> bool:

@@ -119,22 +119,26 @@ def _set_from_arguments(module: Module, name: str) -> int:
     return 0
 
 
-def _set_below_guard(module: Module, name: str, names: dict[str, Any]) -> int:
-    """Returns the line below `if __name__ == "__main__":` that has set a name, or 0."""
+def run_below_guard(top: list[ast.stmt], names: dict[str, Any]) -> list[ast.stmt]:
+    """Returns the statements directly below `if __name__ == "__main__":` that have ended in a running script."""
     frame: Any = sys._getframe()
     while frame and not (frame.f_globals is names and frame.f_code.co_name == "<module>"):
         frame = frame.f_back
     if frame is None or names["__name__"] != "__main__":
-        return 0
-    for guard in filter(syntax.is_main_guard, syntax.parse(module.source) or ()):
-        for node in ast.walk(guard):
-            has_run = isinstance(node, ast.stmt) and (node.end_lineno or 0) < frame.f_lineno
-            # The same import or definition can also be above the guard.
-            is_repeated = isinstance(node, (ast.Import, ast.ImportFrom)) and name in module.by_name
-            if has_run and not is_repeated and node in getattr(guard, "body", ()):
-                is_set = name in syntax.bound_names(node) and _differs(module, name, names[name])
-                if is_set or name in syntax.changed_names(node):
-                    return int(getattr(node, "lineno", 0))
+        return []
+    guarded = [node for guard in filter(syntax.is_main_guard, top) for node in getattr(guard, "body", ())]
+    return [it for it in guarded if (it.end_lineno or 0) < frame.f_lineno]
+
+
+def _set_below_guard(module: Module, name: str, names: dict[str, Any]) -> int:
+    """Returns the line below `if __name__ == "__main__":` that has set a name, or 0."""
+    top = syntax.parse(module.source) if names["__name__"] == "__main__" else None
+    for node in run_below_guard(top, names) if top else ():
+        # The same import or definition can also be above the guard.
+        if not (isinstance(node, (ast.Import, ast.ImportFrom)) and name in module.by_name):
+            is_set = name in syntax.bound_names(node) and _differs(module, name, names[name])
+            if is_set or name in syntax.changed_names(node):
+                return node.lineno
     return 0
 
 
