@@ -17,7 +17,12 @@ use crate::output::show;
 
 const SIDES: [&str; 2] = ["A", "B"];
 /// Meson adds these to a bundle. `.meson-modules` has code of the user.
-const INTERNAL: [&str; 3] = [".meson-calls", ".meson-path", ".meson-unsent"];
+const INTERNAL: [&str; 4] = [
+    ".meson-calls",
+    ".meson-path",
+    ".meson-unsent",
+    ".meson-unsent-named",
+];
 
 #[derive(clap::Args)]
 pub(crate) struct CompareArgs {
