@@ -231,6 +231,21 @@ def test_search_takes_the_only_tag_or_lists_the_names(project, folders):
         assert "it has logged train/metrics/precision, validation/metrics/precision" in done.stdout + done.stderr
 
 
+def test_script_gets_a_value_of_the_best_trial(project):
+    flow = """
+        import meson
+
+        fit = meson.Script("fit.py")
+
+        @meson.workflow
+        def flow():
+            fit(n=fit.search({"n": [3]}, minimize="loss", trials=1).params["n"])
+    """
+    project.write({"fit.py": "import meson, sys\nmeson.log(step=0, loss=1)\nprint(sys.argv[1])", "flow.py": flow})
+    id = ctl(project, "run", "flow.py", "--wait")["id"]
+    assert project.run("mesonctl", "logs", id, "fit_2") == "--n=3"
+
+
 def test_urgent_step_displaces_a_training_which_saves(project):
     code = """
 @step(resources={"cpus": 3.5}, preemptible=True, retries=0)

@@ -75,13 +75,21 @@ impl Iterator for Scanner<'_> {
 struct Level {
     deepest: usize,
     here: usize,
+    /// The operators `?` around the present operand.
+    conditions: usize,
 }
 
 impl Level {
     /// Starts the next operand: both sides of a separator are on the same level.
     fn separate(&mut self) {
         self.deepest = self.deepest.max(self.here);
-        self.here = 0;
+        (self.here, self.conditions) = (0, 0);
+    }
+
+    /// Starts the next part of `a ? b : c`, which is inside of this many such operators.
+    fn branch(&mut self, conditions: usize) {
+        self.separate();
+        (self.here, self.conditions) = (conditions, conditions);
     }
 
     fn depth(&self) -> usize {
@@ -112,6 +120,8 @@ pub(super) fn check(source: &str) -> Result<(), ExpressionError> {
         if let Some(level) = levels.last_mut() {
             match code.byte {
                 b',' | b'&' | b'|' => level.separate(),
+                b'?' if !matches!(code.previous, b'.' | b'[') => level.branch(level.conditions + 1),
+                b':' => level.branch(level.conditions),
                 // The second byte of `==`, `!=`, `<=` and `>=`. The first one was counted.
                 b'=' if matches!(code.previous, b'=' | b'!' | b'<' | b'>') => {}
                 b'.' if code.previous.is_ascii_digit() => {}
