@@ -117,6 +117,11 @@ _CASES = [
     ("return draw.partial(source=random.Random(0)).map(n=[1])", "silent"),
     ("return draw_from_copy.partial(source=random.Random(0)).map(n=[1, 2])", "silent"),
     ("trial.partial(source=random.Random(0)).search({'n': [1, 2]}, minimize='loss', trials=2)", "silent"),
+    ("it = Mean(); score = fit(it); return use(score, type(it).__name__, it.__class__.__name__)", "silent"),
+    ("it = Mean(); score = fit(it); print('done', it); return use(score, f'{it}', f'{it!r}')", "silent"),
+    ("it = Mean(); score = fit(it); print(it); return use(score, getattr(it, 'mean', 0))", "fails"),
+    ("it = SimpleNamespace(); score = update(it); return use(score, f'{it}')", "fails"),
+    ("it = [SimpleNamespace()]; score = update(it[0]); return use(score, str(it))", "fails"),
     ("it = Net(); evaluate(it); return use(it)", "silent"),
     ("it = scipy.sparse.csr_matrix(([1.0, 2.0], [1, 0], [0, 2])); total(it); return use(it)", "silent"),
 ]

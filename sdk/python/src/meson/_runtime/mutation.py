@@ -27,6 +27,8 @@ _MAX_ITEMS, _FEW_ITEMS = 100_000, 61
 FILES, STREAMS = "files", "streams"
 # The kind of the entry without an argument. Definitions from release 0.6 lack it, and their steps only warn.
 RESULT_USED, RESULT_IGNORED = "result used", "result ignored"
+# The end of the path of a value that the workflow only prints.
+TEXT = "(text)"
 # The user of a value that all passes of a loop get.
 NEXT_ITERATION = "the next iteration"
 _ABSENT = object()
@@ -212,6 +214,14 @@ def _part(value: Any, path: list[Any]) -> object:
     return value
 
 
+def _text(value: object) -> tuple[str, str] | None:
+    try:
+        return str(value), repr(value)
+    except Exception:
+        # The classes of the user can raise anything.
+        return None
+
+
 def _is_stream(value: object) -> bool:
     kinds = [("random", "Random"), ("numpy.random", "Generator"), ("numpy.random", "RandomState")]
     return hasattr(type(value), "__next__") or any(is_a(value, *it) for it in kinds)
@@ -223,7 +233,10 @@ class _Watched:
     def __init__(self, arguments: dict[str, object], entry: list[Any], copies: bool) -> None:
         self._arguments = arguments
         self.name, self._path, self.kind, self.user = entry
+        is_printed = self._path[-1:] == [TEXT]
+        self._path = self._path[: -1 if is_printed else None]
         self._part = _part(arguments.get(self.name), self._path)
+        self._text = _text(self._part) if is_printed else None
         self.snapshot = Snapshot(self._part, copies)
         self._learned = [] if self.kind else self._now_learned()
         self._weights = Snapshot([*self._learned])
@@ -233,7 +246,9 @@ class _Watched:
         if self.kind:
             return [it for it in found if (isinstance(it, os.PathLike) if self.kind == FILES else _is_stream(it))]
         is_replaced = _marks([_part(self._arguments.get(self.name), self._path)]) != _marks([self._part])
-        return [self._arguments[self.name]] if is_replaced else found
+        if is_replaced:
+            return [self._arguments[self.name]]
+        return [] if found and self._text and self._text == _text(self._part) else found
 
     def repeats_values(self, changed: list[object]) -> bool:
         """Returns whether its later user would get the values that this step has taken from a generator or iterator.

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from ..._runtime import PACKAGE
 from ..._runtime.functions import is_step
+from ..._runtime.mutation import TEXT
 from ..._values.encoding import Pickle
 from ..._values.forms import Unknown, is_a
 from .. import frames
@@ -33,6 +34,8 @@ _MAX_OPERATIONS = 5_000
 _PLAIN = frozenset({type(None), bool, int, float, complex, str, bytes})
 _JUMPS = {*dis.hasjrel, *dis.hasjabs}
 _ENDS = ("RETURN_VALUE", "RETURN_CONST", "RAISE_VARARGS", "RERAISE", "JUMP_FORWARD", "JUMP_BACKWARD", "JUMP_ABSOLUTE")
+_FORMATS = ("FORMAT_VALUE", "FORMAT_SIMPLE", "CONVERT_VALUE")
+_SHOWING = {"type": "type", "isinstance": "type", "print": "text", "str": "text", "repr": "text"}
 _AWAITING = ("GET_AWAITABLE", "SEND", "YIELD_", "RESUME", "JUMP_BACKWARD_NO_INTERRUPT", "CLEANUP_THROW", "END_SEND")
 
 
@@ -144,6 +147,23 @@ def _access(operations: list[_Operation], at: int) -> tuple[Path, str]:
             return tuple(path), actions.get(second.name, "read")
 
 
+def _is_simple(operation: _Operation) -> bool:
+    return operation.name in ("LOAD", "LOAD_CONST", "PUSH_NULL", "PRECALL")
+
+
+def _shown(operations: list[_Operation], at: int) -> str:
+    """Returns `type` or `text` if the code takes only that of a loaded value, as in `type(it)` and `print(it)`."""
+    if operations[at + 1].name in _FORMATS:
+        return "text"
+    end = next((it for it in range(at, len(operations)) if not _is_simple(operations[it])), at)
+    if operations[end].name not in ("CALL", "CALL_FUNCTION"):
+        return ""
+    loads = [it for it in takewhile(_is_simple, reversed(operations[:end])) if it.name.startswith("LOAD")]
+    callee = loads[operations[end].value] if operations[end].value < len(loads) else None
+    is_argument = any(it is operations[at] for it in loads[: operations[end].value])
+    return _SHOWING.get(callee.value, "") if callee and callee.name == "LOAD" and is_argument else ""
+
+
 def _after(code: CodeType, offset: int, ends: Callable[[int], bool]) -> Iterator[int]:
     """Returns the numbers of the operations that can follow an instruction, without those behind an end."""
     operations, offsets = _operations(code)
@@ -184,6 +204,10 @@ def _reads(code: CodeType, offset: int, variable: str, path: Path) -> list[tuple
     for at in _after(code, offset, is_replaced):
         if operations[at].name == "LOAD" and operations[at].value == variable:
             read, action = _access(operations, at)
+            shown = "type" if read[:1] == ("__class__",) else _shown(operations, at)
+            if shown == "type":
+                continue
+            read = (TEXT,) if shown and not path else read
             # The next pass of a loop over `models[name]` has another key.
             is_other_item = action == "item" and len(read) < len(path) and operations[at].offset < offset
             if action != "write" and not is_other_item and (starts_with(path, read) or starts_with(read, path)):
