@@ -123,6 +123,9 @@ class Snapshot:
             return it.getstate, ()
         if is_a(it, "numpy.random", "Generator") or is_a(it, "numpy.random", "RandomState"):
             return lambda: repr(it.bit_generator.state if hasattr(it, "bit_generator") else it.get_state()), ()
+        if is_a(it, "matplotlib.axes", "Axes") or is_a(it, "matplotlib.figure", "Figure"):
+            # Saving a figure changes its attributes, but adds nothing to it.
+            return lambda: len(it.get_children()), it.axes if isinstance(it.axes, list) else ()
         if (
             isinstance(it, (type, ModuleType))
             or is_a(it, "logging", "Logger")
