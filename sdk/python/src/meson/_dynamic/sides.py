@@ -127,8 +127,9 @@ class Side:
             self.seed = self.seed or place
         self.has_generator |= name in _GENERATORS
         has_seed = any(it.arg in ("seed", "random_state", "generator") for it in call.keywords)
+        keeps_order = any(it.arg == "shuffle" and getattr(it.value, "value", None) is False for it in call.keywords)
         is_own = _is_of_project(inspect.unwrap(scope.peek(call.func)))
-        self.draws |= bool(_DRAWS.fullmatch(name)) and not has_seed and not is_own
+        self.draws |= bool(_DRAWS.fullmatch(name)) and not (has_seed or keeps_order or is_own)
 
 
 def _access(node: ast.expr, scope: frames.Scope) -> tuple[ast.AST, object, bool]:
