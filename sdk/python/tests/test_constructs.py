@@ -178,6 +178,34 @@ def test_text_for_bash_runs_in_bash_until_a_failure(project):
     assert (run["state"], sorted(log.splitlines())) == ("failed", ["half=5", "meson: exit status 1"])
 
 
+def test_graph_reads_a_field_of_a_dynamic_workflow(project):
+    flow = """
+        from typing import NamedTuple
+        import meson
+
+        class Split(NamedTuple):
+            train: int
+            test: int
+
+        @meson.workflow(dynamic=True)
+        def split() -> Split:
+            return Split(8, 2)
+
+        @meson.step
+        def double(rows):
+            return 2 * rows
+
+        @meson.workflow
+        def flow():
+            return double(split().test)
+
+        if __name__ == "__main__":
+            print(flow.local().result, flow.submit().result)
+    """
+    project.write({"flow.py": flow})
+    assert project.run("python", "flow.py") == "4 4"
+
+
 def test_check_names_the_lines_that_an_upgrade_affects(project):
     python = """\
         import meson

@@ -137,6 +137,8 @@ class Call(Source):
         return not self.is_program and self.step.returns_value and not self.ended_loops()
 
     def field_names(self) -> tuple[str, ...]:
+        if self.workflow and self.workflow.workflow.is_dynamic and not self.ended_loops():
+            return returns.field_names(self.workflow.workflow.__wrapped__)
         return returns.field_names(self.step.__wrapped__) if self.is_plain_result() else ()
 
     def ended_loops(self) -> list[ForEach]:
