@@ -211,7 +211,7 @@ if __name__ == "__main__":
     }
 
 
-@pytest.mark.parametrize("folders", [["runs/detect/train"], ["logs/train", "logs/validation"]])
+@pytest.mark.parametrize("folders", [["runs/detect/train"], ["logs/train", "logs/validation"], ["train", "idle"]])
 def test_search_takes_the_only_tag_or_lists_the_names(project, folders):
     code = f"""
         import sys
@@ -219,7 +219,8 @@ def test_search_takes_the_only_tag_or_lists_the_names(project, folders):
 
         for folder in {folders}:
             with SummaryWriter(folder) as writer:
-                writer.add_scalar("metrics/precision", float(sys.argv[-1].split("=")[-1]), 0)
+                if folder != "idle":
+                    writer.add_scalar("metrics/precision", float(sys.argv[-1].split("=")[-1]), 0)
     """
     project.write({"fit.py": code})
     search = ["--search", "lr=0.25,0.5", "--maximize", "metrics/precision"]
@@ -227,8 +228,8 @@ def test_search_takes_the_only_tag_or_lists_the_names(project, folders):
     if len(folders) == 1:
         assert json.loads(done.stdout)["steps"][-1]["outputs"]["score"] == 0.5, done.stderr
     else:
-        assert done.returncode == 1
-        assert "it has logged train/metrics/precision, validation/metrics/precision" in done.stdout + done.stderr
+        names = ", ".join(f"{it.removeprefix('logs/')}/metrics/precision" for it in folders if it != "idle")
+        assert done.returncode == 1 and f"it has logged {names}" in done.stdout
 
 
 def test_script_gets_a_value_of_the_best_trial(project):

@@ -68,8 +68,8 @@ struct Values {
     /// Of a trial: the metric of its search.
     metric: Option<String>,
     scores: Scores,
-    /// The curves of TensorBoard whose tag is `metric`, by their names. These begin with a folder like `train`.
-    namesakes: BTreeMap<String, Scores>,
+    /// The values of TensorBoard whose tag is `metric`. The name of their curve can begin with a folder like `train`.
+    tagged: Scores,
     /// See [`SavedCurves::step`].
     step: Option<i64>,
     summary: Summary,
@@ -121,13 +121,8 @@ impl Values {
 
     fn add_event(&mut self, name: &str, tag: &str, point: Point) {
         self.add(name, point);
-        // Two are enough to show that the tag is ambiguous.
-        let has_room = self.namesakes.len() < 2 || self.namesakes.contains_key(name);
-        if self.metric.as_deref() == Some(tag) && has_room {
-            self.namesakes
-                .entry(name.to_owned())
-                .or_default()
-                .add(point);
+        if self.metric.as_deref() == Some(tag) {
+            self.tagged.add(point);
         }
     }
 
@@ -201,7 +196,7 @@ impl Metrics {
                 metric,
                 step,
                 scores: Scores::default(),
-                namesakes: BTreeMap::new(),
+                tagged: Scores::default(),
                 summary: Summary::default(),
                 has_changed: false,
                 count: 0,
@@ -296,14 +291,13 @@ impl Metrics {
         }
     }
 
-    /// Returns the last scores of a trial that has succeeded. If no curve has the name of the metric, the only one with this tag counts.
+    /// Returns the last scores of a trial that has succeeded. If no curve has the name of the metric, the tag counts.
+    ///
+    /// With several folders, the tag could mean another curve in each trial.
     pub(crate) fn take_last_scores(&mut self) -> SaveTraining {
         let values = &mut self.values;
-        if values.step.is_none()
-            && values.namesakes.len() == 1
-            && let Some((_, scores)) = values.namesakes.pop_first()
-        {
-            values.scores = scores;
+        if values.step.is_none() && self.events.are_in_one_folder() {
+            values.scores = std::mem::take(&mut values.tagged);
         }
         self.take_scores()
     }

@@ -4,7 +4,7 @@
 //! messages are in <https://github.com/tensorflow/tensorboard/tree/master/tensorboard/compat/proto>.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -171,6 +171,10 @@ impl EventFiles {
         }
         self.read_open(found);
         self.is_damaged
+    }
+
+    pub(crate) fn are_in_one_folder(&self) -> bool {
+        BTreeSet::from_iter(self.files.values().map(|it| &it.folder)).len() == 1
     }
 
     fn search(&mut self, roots: &[PathBuf], entries: usize, found: Found<'_>) {
