@@ -637,6 +637,14 @@ def test_only_a_deployment_refuses_clock_and_chance(project, body, remedy):
     project.run("mesonctl", "run", "flow.py", "--wait")
 
 
+@pytest.mark.parametrize("options", ["", "(dynamic=True)"])
+def test_deployment_refuses_a_clock_in_a_default(project, options):
+    head = "import datetime, meson\n@meson.step\ndef tell(day): ...\n"
+    project.write({"flow.py": f"{head}@meson.workflow{options}\ndef flow(day=str(datetime.date.today())): tell(day)"})
+    error = project.error("mesonctl", "deploy", "flow.py")
+    assert "scheduled_at()" in error and "dynamic=True" not in error
+
+
 def test_function_without_source_is_checked():
     def run(body):
         names = {"__name__": "typed"}

@@ -36,6 +36,8 @@ class Recorder(flow.Recording):
 
 
 def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads) -> Recorded:
+    inner = unwrapped(workflow.__wrapped__)[-1]
+    clocks.check_defaults(inner.__code__, inner.__globals__)
     if workflow.is_dynamic:
         return catalog.record(workflow, declared, uploads)
     recorder = Recorder(workflow.__wrapped__, uploads, workflow.defaults)
@@ -51,12 +53,10 @@ def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads
 
 def _call(recorder: Recorder, function: Any, declared: list[flow.Parameter]) -> object:
     given = {parameter.name: Placeholder(parameter) for parameter in declared}
-    inner = unwrapped(function)[-1]
-    if inner.__code__.co_filename.startswith(PACKAGE):
+    if unwrapped(function)[-1].__code__.co_filename.startswith(PACKAGE):
         return function(**given)
     for parameter in declared:
         parameter.annotation = returns.annotated(function, parameter.name)
-    clocks.check_defaults(inner.__code__, inner.__globals__)
     recorder.watch = Watch(recorder)
     return recorder.watch.run(function, given)
 

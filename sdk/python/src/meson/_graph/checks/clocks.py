@@ -8,9 +8,10 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from types import BuiltinFunctionType, CodeType, FrameType, MethodType
 
+from ... import MesonError
 from .. import flow, frames, source
 from ..frames import Scope
-from ..placeholders import Place, refusal
+from ..placeholders import DYNAMIC, Place, refusal
 
 _TIME = "time; use meson.scheduled_at(), or read the clock in a step"
 _RANDOM = "random value; use meson.run_id(), or draw it in a step"
@@ -60,10 +61,12 @@ def _refusal(call: ast.Call, code: CodeType, problem: str) -> Exception:
 
 
 def check_defaults(code: CodeType, names: dict[str, object]) -> None:
-    """Checks `def train(day=date.today())`."""
+    """Checks `def train(day=date.today())`. A dynamic workflow would freeze that value too."""
     node = source.function(code) if _is_deploying.get() else None
-    if node:
-        _check_deployed(list(ast.walk(node.args)), Scope(names), code, set())
+    try:
+        _check_deployed(list(ast.walk(node.args)) if node else (), Scope(names), code, set())
+    except MesonError as error:
+        raise MesonError(str(error).removesuffix(DYNAMIC)) from None
 
 
 def _check_deployed(nodes: Iterable[ast.AST], scope: Scope, code: CodeType, seen: set[str]) -> None:
