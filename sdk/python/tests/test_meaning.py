@@ -645,6 +645,14 @@ def test_deployment_refuses_a_clock_in_a_default(project, options):
     assert "scheduled_at()" in error and "dynamic=True" not in error
 
 
+def test_seed_of_a_graph_is_refused_if_a_step_needs_it(project):
+    head = "import meson, random\n@meson.step\ndef draw(): return random.random()\n@meson.step\ndef same(it): ...\n"
+    flow = head + "@meson.workflow\ndef flow():\n    random.seed(0)\n    "
+    project.write({"needs.py": flow + "draw()", "own.py": flow + "same(random.random())"})
+    assert "needs.py:8" in project.error("mesonctl", "check", "needs.py")
+    project.run("mesonctl", "check", "own.py")
+
+
 def test_function_without_source_is_checked():
     def run(body):
         names = {"__name__": "typed"}

@@ -79,6 +79,10 @@ def compile(
     recorded = record(workflow, declared, uploads)
     parameters.declare(workflow, recorded.parameters, uploads)
     parameters.convert_defaults(recorded.parameters, defaults or {})
+    for graph in [recorded, *(it.workflow for it in _all_calls(recorded) if it.workflow)]:
+        if not graph.workflow.is_dynamic:
+            function = unwrapped(graph.workflow.__wrapped__)[-1]
+            Settings(_all_calls(graph), function.__globals__).refuse_in_graph(function.__code__)
     catalog.add_callees(recorded, uploads, add_workflow)
     compiler = Compiler(recorded, uploads)
     definition = compiler.definition(recorded)

@@ -1,4 +1,4 @@
-"""Handles calls like `random.seed(0)` in code that agents do not run: in a notebook, or below `__main__`."""
+"""Handles calls like `random.seed(0)` in code that agents do not run: in a notebook, in a graph, or below `__main__`."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ import re
 import sys
 from collections.abc import Callable, Iterable
 from functools import cached_property
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any
 
 from ... import MesonError
 from ..._dynamic.sides import Side
 from ..._shipping import syntax, targets
 from ..._shipping.cells import Cells
+from .. import source
 from ..flow import Call
 from ..placeholders import Place
 
@@ -31,7 +32,7 @@ _OPTION = re.compile(r"'(future|mode)\.(?!chained_assignment)")
 
 
 class Settings:
-    """`names` are the global names of the notebook or the main script."""
+    """`names` are the global names of the code with the calls."""
 
     def __init__(self, calls: list[Call], names: dict[str, Any]) -> None:
         self._calls, self._names = calls, names
@@ -60,11 +61,19 @@ class Settings:
     def refuse_below_guard(self) -> None:
         top = syntax.parse(targets.module_of(self._names).source) or []
         repeated = {ast.dump(node) for node, _ in _settings(top)}
-        for node, _ in _settings(targets.run_below_guard(top, self._names)):
-            if ast.dump(node) not in repeated and self._is_missed(node):
+        below = [it for it in targets.run_below_guard(top, self._names) if ast.dump(it) not in repeated]
+        self._refuse(below, self._names["__file__"], 'the code below `if __name__ == "__main__":`')
+
+    def refuse_in_graph(self, code: CodeType) -> None:
+        node = source.function(code)
+        self._refuse(node.body if node else (), code.co_filename, "the function of a graph")
+
+    def _refuse(self, statements: Iterable[ast.stmt], file: str, where: str) -> None:
+        for node, _ in _settings(statements):
+            if self._is_missed(node):
                 raise MesonError(
-                    f"cannot give the steps the setting{Place.of(self._names['__file__'], node.lineno)}: agents do not "
-                    'run the code below `if __name__ == "__main__":`; move it into the step, or to the top of the file'
+                    f"cannot give the steps the setting{Place.of(file, node.lineno)}: agents do not run {where}; "
+                    "move it into the step, or to the top of the file"
                 )
 
     def _is_missed(self, node: ast.Expr) -> bool:
