@@ -653,6 +653,18 @@ def test_seed_of_a_graph_is_refused_if_a_step_needs_it(project):
     project.run("mesonctl", "check", "own.py")
 
 
+@pytest.mark.parametrize("line", ["os.remove(rows)", "shutil.rmtree(os.path.dirname(rows))"])
+def test_deletion_after_a_step_is_refused_before_it_happens(line, tmp_path):
+    rows = tmp_path / "data/rows"
+    rows.parent.mkdir()
+    rows.write_text("1")
+    body = f"rows = {str(rows)!r}\nsame(rows)\n{line}  # here"
+    with pytest.raises(MesonError, match=rf"flow.py:{marked_line(body)},.*move it into a step"):
+        load(tmp_path, body).compile()
+    assert rows.exists()
+    load(tmp_path, f"rows = {str(rows)!r}\n{line}\nsame(rows)").compile()
+
+
 def test_function_without_source_is_checked():
     def run(body):
         names = {"__name__": "typed"}

@@ -1,4 +1,7 @@
-"""Refuses effects in a branch or a loop, like `shutil.rmtree(folder)`. They would happen once, before the run."""
+"""Refuses effects in a branch or a loop, like `shutil.rmtree(folder)`. They would happen once, before the run.
+
+For the same reason, a graph may not delete a path that it has passed to a step.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,29 @@ def listen() -> None:
     sys.addaudithook(_on_event)
 
 
+def paths_of(call: flow.Call) -> list[str]:
+    """Returns the absolute paths that a step gets as strings, and watches them from now on."""
+    paths = [os.path.normpath(it) for it in call.given.values() if isinstance(it, str) and it.startswith("/")]
+    if paths:
+        listen()
+    return paths
+
+
+def _check_deletion(path: Any, frame: FrameType) -> None:
+    """Refuses to delete the path of an earlier step, which has not run yet."""
+    watch = flow.recording().watch if flow.is_open() else None
+    if watch and not isinstance(path, int):
+        start = os.path.join(os.path.abspath(os.fsdecode(path)), "")
+        own = [it for it in watch.stack(frame) if frames.is_of_user(it.f_globals)]
+        if own and any(f"{it}/".startswith(start) for it in watch.paths):
+            problem = "it would delete the path of an earlier step before that step runs; move it into a step"
+            watch.stop(refusal(f"cannot run the line{frames.place(own[0])}: {problem}"))
+
+
 def _on_event(event: str, arguments: tuple[Any, ...]) -> None:
+    # The second argument is the descriptor of a folder at which the path starts.
+    if event in ("os.remove", "os.rmdir", "shutil.rmtree") and arguments[1:] in ((), (None,), (-1,)):
+        _check_deletion(arguments[0], sys._getframe(1))
     if event == "open":
         if not arguments[2] & (os.O_WRONLY | os.O_RDWR) or isinstance(arguments[0], int) or arguments[0] == os.devnull:
             return

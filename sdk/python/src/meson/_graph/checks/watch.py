@@ -69,6 +69,8 @@ class Watch:
         # The functions that return from a branch, with its steps.
         self._returning: dict[FrameType, tuple[flow.Block, Place]] = {}
         self._steps = 0
+        # See `effects.paths_of`.
+        self.paths: set[str] = set()
         # For the id of each open context manager: the number of steps before it, and its line.
         self._managers: dict[int, tuple[int, Place]] = {}
 
@@ -94,7 +96,7 @@ class Watch:
 
     def stop(self, error: BaseException) -> NoReturn:
         """Ends the function with a refusal, which no library can catch."""
-        self._refusal = self._refusal or error
+        self._refusal = self._refusal or self._waiting or error
         raise _Stop
 
     def stack(self, frame: FrameType | None) -> list[FrameType]:
@@ -116,6 +118,7 @@ class Watch:
 
     def note_step(self, call: flow.Call) -> None:
         self._steps += 1
+        self.paths.update(effects.paths_of(call))
         used_again.note_constants(call, lambda: Position(unwrapped(self._recording.workflows[-1])[-1].__code__))
         for frame in self.stack(sys._getframe(1)):
             if self._is_of_user.get(frame.f_code.co_filename) and not (line := self._line(frame)).has_added_step:
