@@ -230,6 +230,8 @@ def test_check_names_the_lines_that_an_upgrade_affects(project):
             f"{file}:{line}: {first} is not retried after its own error; to retry it, add retries=2",
             f"{file}:{line + 1}: shell stops at its first failed command; add `|| true` where a failure is expected",
         ]
+    project.write({"flow.py": python.replace("@meson.workflow", "@meson.workflow(dynamic=True)")})
+    assert project.run("mesonctl", "check", "--upgrade", "flow.py").startswith("flow.py:6: workflow is dynamic")
 
 
 def test_folder_with_gigabytes_is_refused_in_both_front_ends(project):

@@ -24,7 +24,9 @@ pub(super) fn lines(workflow: &Workflow) -> Vec<String> {
 fn retries(step: &Step) -> Option<&'static str> {
     use Program::{Command, Docker, Dynamic, Function, Hive, Script, Spark};
     match step.program() {
-        Dynamic => Some("retries no call after its own error, unless that step has `retries`"),
+        Dynamic => Some(
+            "is dynamic, so check its calls yourself: a step needs `retries` after its own error, and a shell command stops at its first failure",
+        ),
         _ if step.retries.is_some() || step.options.resumes => None,
         Command | Docker | Function | Hive | Script | Spark => {
             Some("is not retried after its own error; to retry it, add retries=2")

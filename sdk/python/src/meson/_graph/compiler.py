@@ -102,6 +102,9 @@ def compile(
             compiler.project.bundle.left_out.setdefault(path, private.IS_IGNORED)
     compiler.project.bundle.warn_about_left_out()
     places = {it.name: (os.path.basename(it.place.file), it.place.line) for it in flow.calls(recorded.flow)}
+    if workflow.is_dynamic:
+        own = unwrapped(workflow.__wrapped__)[-1].__code__
+        places = {catalog.FUNCTION: (os.path.basename(own.co_filename), own.co_firstlineno)}
     return Compiled(definition, compiler.project.bundle, uploads, params, code, compiler.bare, lacking, places)
 
 
