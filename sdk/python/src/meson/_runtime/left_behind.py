@@ -49,7 +49,7 @@ class LeftBehind:
             if path not in written and self._noted([path]):
                 raise MesonError(
                     f'has looked for {path} of your project, which steps do not get; add files=["{path}"] to the step, '
-                    "or pass the path as an argument"
+                    "or pass it as an argument of the type pathlib.Path"
                 )
         returned = [os.path.join(os.path.realpath(it), "") for it in Snapshot(result, True).paths()]
         for path in written:
