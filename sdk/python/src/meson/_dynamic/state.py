@@ -11,11 +11,11 @@ from contextvars import ContextVar
 from typing import Any
 
 from .._graph import frames
+from .._graph.checks.sides import Side, Use
 from .._graph.flow import Call
 from .._runtime.mutation import Snapshot
 from .._shipping.project import is_script
 from .._values.forms import is_a
-from .sides import Side, Use
 
 # Each call compares them.
 _MAX_ITEMS, _MAX_DEPTH = 1_000, 5

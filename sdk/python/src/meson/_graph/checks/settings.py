@@ -11,12 +11,12 @@ from types import CodeType, ModuleType
 from typing import Any
 
 from ... import MesonError
-from ..._dynamic.sides import Side
 from ..._shipping import syntax, targets
 from ..._shipping.cells import Cells
 from .. import source
 from ..flow import Call
 from ..placeholders import Place
+from .sides import Side
 
 _SEED = re.compile(r"(manual_|set_|set_random_|fix_)?seed|(manual_)?seed_all|seed_everything")
 # For each function that sets it, whether a library now has a setting that changes results.

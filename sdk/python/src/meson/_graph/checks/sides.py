@@ -12,10 +12,10 @@ from contextvars import ContextVar
 from types import FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from .._graph import frames, source
-from .._graph.placeholders import Place
-from .._shipping import syntax
-from .._shipping.mentions import Mentions, codes
+from ..._shipping import syntax
+from ..._shipping.mentions import Mentions, codes
+from .. import frames, source
+from ..placeholders import Place
 
 _SEEDS = re.compile(r"(\w+_)?seed(_\w+)?")
 _GENERATORS = ("default_rng", "Random", "RandomState", "Generator", "SystemRandom", "PRNGKey", "key")
