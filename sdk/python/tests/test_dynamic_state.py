@@ -104,7 +104,10 @@ _RIGHT = [
     ("LOG.info('a'); POOL.put(1); return work()", "LOG.info('b'); return POOL.maxsize"),
     ("random.seed(1); return random.random(), work(2)", "return random.Random(n).random()"),
     ("np.random.seed(1); return work(2)", "np.random.seed(n); return np.random.rand()"),
-    ("np.random.seed(1); return work()", "return argparse.Namespace(train_test_split=dict).train_test_split(shuffle=False)"),
+    (
+        "np.random.seed(1); return work()",
+        "return argparse.Namespace(train_test_split=dict).train_test_split(shuffle=False)",
+    ),
     ("np.random.seed(1); np.seterr(); return work()", "return float(np.mean([1, 2]))"),
     ("os.environ['STATE_OF_TEST'] = 'a'; del os.environ['STATE_OF_TEST']; return work()", "return n"),
     ("os.environ['STATE_OF_TEST'] = 'a'; return work.with_options(env={'STATE_OF_TEST': 'a'})()", "return n"),

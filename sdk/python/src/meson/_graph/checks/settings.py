@@ -1,4 +1,4 @@
-"""Handles calls like `random.seed(0)` in code that agents do not run: in a notebook, in a graph, or below `__main__`."""
+"""Handles calls like `random.seed(0)` that agents do not run: in a notebook, in a graph, or below `__main__`."""
 
 from __future__ import annotations
 
