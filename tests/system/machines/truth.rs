@@ -55,10 +55,11 @@ fn node_without_the_store_writes_nothing_and_serves_all() {
     fleet.end_load(&NODES.map(str::to_owned));
     assert_eq!(run(fleet.on("node-1"), "find /bare -type f"), "");
 
-    // Only a trial can tell a copy from the store.
+    // Only a trial can tell a copy from the store. The nodes delete their probes during the copy, which would fail `cp`.
+    let copy = "tar -cC /shared --ignore-failed-read store | tar -xC /bare";
     run(
         fleet.on("node-1"),
-        &format!("umount {shared}; cp -a /shared/store /bare; mount --bind /bare {shared}"),
+        &format!("umount {shared}; {copy}; mount --bind /bare {shared}"),
     );
     fleet.wait_until_well(3);
     fleet.refuses(
