@@ -76,7 +76,7 @@ workflow(name = \"cached\", flow = fit >> other)
         let state = find_step(&run, "fit").unwrap()["state"].clone();
         (state, text(&dev.mesonctl(&["explain", &id, "fit"])))
     };
-    let fit = "test -e other.sh && echo n=1 >> $MESON_OUTPUT";
+    let fit = "ls | grep -q other.sh && echo n=1 >> $MESON_OUTPUT";
     assert_eq!(run(fit, "true").0, "succeeded");
     let (state, explained) = run(fit, "true # changed");
     assert_eq!(state, "memoized");

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use meson_core::run::{LaunchSpec, Role};
 use meson_mesos::client::executor::{EnvironmentError, ExecutorEnvironment};
 use meson_protocol::folder::TaskFolder;
 use meson_protocol::{moments, shell, spark};
@@ -160,6 +161,11 @@ impl Settings {
             is_job: true,
             ..Self::read(get, instance)?
         })
+    }
+
+    /// Returns whether the processes of a step get the observer. An installation needs no record.
+    pub fn observes_step(&self, spec: &LaunchSpec) -> bool {
+        self.observes && !spec.options.unobserved && spec.role != Role::Installer
     }
 
     /// Returns the folder with the [library](crate::setup::library) for steps.

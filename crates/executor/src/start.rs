@@ -240,6 +240,7 @@ fn context(settings: Settings, sdk: Sdk) -> anyhow::Result<Context> {
         changes: Default::default(),
         watcher: Default::default(),
         host: Default::default(),
+        has_plain_paths: Default::default(),
         ends_soon: Default::default(),
         settings,
     })

@@ -16,6 +16,7 @@ use clap::Args;
 use futures::future::join_all;
 use meson_api::{LocalFolders, WebFile};
 use meson_core::units::Timestamp;
+use meson_protocol::real_folder::Ticket;
 use meson_protocol::{gpus, secret, shell};
 use minimesos::master::{MasterError, MasterHandle, MasterOptions};
 use nix::sys::signal::{Signal, kill};
@@ -127,6 +128,8 @@ pub(crate) async fn run(mut options: Options, interface: &'static [WebFile]) -> 
         (config, None, Vec::new())
     } else {
         let data = prepare(&options.data)?;
+        Ticket::accept_in(&data.join(SHELLS))
+            .with_context(|| format!("cannot write to {}", data.display()))?;
         let master = start_master(&data, &options).await?;
         let agent = |number| {
             let command = agent_command(&options, &data, &master, number);

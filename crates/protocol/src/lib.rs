@@ -7,7 +7,8 @@
 //! * [`curves`]: metrics over time, and their summaries. [`heartbeat`]: silence and stacks of running tasks.
 //! * [`pod`]: the result of an attempt in a Kubernetes Pod. [`worker`]: tasks that run several attempts.
 //!   [`spark`]: the master of a step that starts Spark.
-//! * [`shell`]: the user's environment variables, for steps on the same machine. [`gpus`]: the GPUs of a machine.
+//! * [`shell`]: the user's environment variables, for steps on the same machine. [`real_folder`]: their folder.
+//!   [`gpus`]: the GPUs of a machine.
 //! * [`stamps`], `packages`: the state of data outside of a project. [`check`]: the task that reads it on an agent.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
@@ -37,6 +38,7 @@ pub mod notification;
 pub mod origin;
 mod packages;
 pub mod pod;
+pub mod real_folder;
 pub mod report;
 pub mod secret;
 pub mod serving;

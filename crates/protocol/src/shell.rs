@@ -23,6 +23,8 @@ use meson_core::run::Reads;
 use meson_core::run::judge::Change;
 use sha2::{Digest, Sha256};
 
+use crate::real_folder::Ticket;
+
 /// The variable that gives executors the folder.
 pub const VARIABLE: &str = "MESON_EXECUTOR_SHELLS";
 
@@ -67,8 +69,15 @@ pub enum Receiver<'a> {
     Deployment(&'a str),
 }
 
-/// Stores the variables. Does nothing if the folder is not one that [`prepare`] has created for this user, for example
-/// behind a tunnel to another machine.
+/// Returns whether [`prepare`] has created a folder for this user. That is not so behind a tunnel to another machine.
+#[must_use]
+pub fn is_shared(folder: &Path) -> bool {
+    let user = fs::metadata("/proc/self").map(|own| own.uid()).ok();
+    let is_private = |it: fs::Metadata| Some(it.uid()) == user && it.mode() & 0o077 == 0;
+    folder.join(RUNS).is_dir() && folder.metadata().is_ok_and(is_private)
+}
+
+/// Stores the variables. Does nothing unless the folder [is shared](is_shared).
 ///
 /// # Errors
 /// An error of the file system.
@@ -77,9 +86,7 @@ pub fn write(
     receiver: Receiver<'_>,
     variables: &BTreeMap<String, String>,
 ) -> io::Result<()> {
-    let user = fs::metadata("/proc/self").map(|own| own.uid()).ok();
-    let is_private = |it: fs::Metadata| Some(it.uid()) == user && it.mode() & 0o077 == 0;
-    if !folder.join(RUNS).is_dir() || !folder.metadata().is_ok_and(is_private) {
+    if !is_shared(folder) {
         return Ok(());
     }
     let file = folder.join(match receiver {
@@ -101,6 +108,9 @@ pub fn write(
 pub fn pass_on(folder: &Path, from: &RunId, to: &RunId) -> io::Result<()> {
     // Deserialization does not check ids.
     let is_valid = from.as_str().parse::<RunId>().is_ok();
+    if is_valid {
+        Ticket::assign(folder, from, to);
+    }
     if !is_valid || folder.join(format!("{RUNS}/{to}.json")).exists() {
         return Ok(());
     }

@@ -28,6 +28,8 @@ use crate::packages;
 const MAX_ENTRIES: usize = 2_000_000;
 /// The stamp of a path that does not exist.
 pub const MISSING: &str = "none";
+/// The stamp of a folder that exists.
+pub const FOLDER: &str = "folder";
 /// The end of an entry that stands for a package.
 pub const PACKAGE: &str = "//";
 /// The time in which a file system must answer for all paths.
@@ -106,7 +108,7 @@ pub fn of(entry: &str) -> Option<Stamp> {
     };
     let (text, newest) = match meta.is_dir() {
         true if folder.ends_with('/') => of_folder(Path::new(folder), folder != entry).ok()?,
-        true => ("folder".to_owned(), Timestamp(0)),
+        true => (FOLDER.to_owned(), Timestamp(0)),
         false => (version(&meta), Timestamp(0)),
     };
     Some(Stamp {

@@ -9,9 +9,10 @@ from __future__ import annotations
 import random
 import shutil
 from dataclasses import dataclass, field
+from importlib.util import find_spec
 from typing import NamedTuple
 
-from reuse_sources import KINDS, Source, State
+from reuse_sources import KINDS, LATER_KINDS, Source, State
 
 
 class Lease(NamedTuple):
@@ -223,11 +224,16 @@ def _choose_steps(
 
 
 def _choose_source(rng: random.Random, language: str, known: list[Source]) -> Source:
-    shared = [it for it in known if it.number and it.kind.read(language) and not it.allows_warning]
+    shared = [it for it in known if it.number and it.kind.read(language) and not it.has_one_reader]
     if shared and rng.random() < 0.2:
         return rng.choice(shared)
     weights = {name: it.weight for name, it in KINDS.items() if it.read(language)}
     name = rng.choices(list(weights), list(weights.values()))[0]
+    later = [it for it, kind in LATER_KINDS.items() if kind.read(language)]
+    # This draws no number. Without its package, a later kind leaves the earlier one.
+    other = [name, *later][hash(rng.getstate()[1]) % (len(later) + 1)]
+    if name.startswith("data") and find_spec(Source(other, 0).kind.package or "os"):
+        name = other
     return Source(name, 0 if name == "library" else len(known))
 
 

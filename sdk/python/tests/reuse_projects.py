@@ -8,7 +8,7 @@ The folder `root` has these entries:
     scratch/            the folder that the steps share
     effects/            a text file and databases, to which the steps add rows
     status/outage       fails one step while it exists
-    .cache/executions   a line for each successful call of a step. Meson ignores this folder
+    .cache/executions   a line for each successful call of a step
 """
 
 from __future__ import annotations

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import sqlite3
 import sysconfig
@@ -22,6 +23,7 @@ from meson._client.client import Client, path
 
 FAILED = "the run fails"
 TIMEOUT_SECONDS = 300
+_DOUBT = re.compile(r"step \w+ is in doubt")
 
 # Replaces the package `meson` in a plain run.
 PLAIN_MESON = """
@@ -56,6 +58,8 @@ class Outcome:
     warnings: list[str] = field(default_factory=list)
     # The lines about reuse, each of which begins with the name of its step.
     decisions: list[str] = field(default_factory=list)
+    # Why Meson has refused to continue without a decision of the user.
+    question: str = ""
 
 
 def step_of(text: str) -> str:
@@ -97,10 +101,10 @@ class Copy:
                     bytecode.unlink()
         self._files, self._variables = files, self.case.variables(state)
 
-    def submit(self, client: str, from_run: str = "") -> meson.Run:
+    def submit(self, client: str, from_run: str = "", *flags: str) -> meson.Run:
         commands = {
             "python": ["flow.py", from_run],
-            "mesonctl": ["run", "flow.py", *["--from", from_run] * bool(from_run)],
+            "mesonctl": ["run", "flow.py", *["--from", from_run] * bool(from_run), *flags],
         }
         library = self.root / ("laptop/site-packages" if self.case.is_apart else "site-packages")
         return meson.Run(self.project.run(client, *commands[client], path=[library], **self._variables), Client())
@@ -162,9 +166,36 @@ def fail_and_continue(copy: Copy, way: str) -> tuple[Outcome, Outcome]:
     assert is_planned, f"the first run ends after {sorted(first.executions)}, not in {case.failing.name}: {first.error}"
 
     copy.change_to(case.after)
-    if way != "retry":
-        return first, copy.wait(copy.submit(case.clients[1], failed.id if way == "from" else ""))
-    retried = copy.wait(failed.retry())
-    # A miss of the cache in the first run explains no repeat.
-    retried.decisions = [it for it in retried.decisions if it not in first.decisions]
-    return first, retried
+    if way == "cache":
+        return first, copy.wait(copy.submit(case.clients[1]))
+    try:
+        continued = copy.wait(failed.retry() if way == "retry" else copy.submit(case.clients[1], failed.id))
+        question = continued.error if _DOUBT.search(continued.error) else ""
+    except (meson.MesonError, AssertionError) as refusal:
+        if not _DOUBT.search(question := str(refusal)):
+            raise
+    if question:
+        continued = _answer(copy, way, failed, question)
+    if way == "retry":
+        # A miss of the cache in the first run explains no repeat.
+        continued.decisions = [it for it in continued.decisions if it not in first.decisions]
+    return first, continued
+
+
+def _answer(copy: Copy, way: str, failed: meson.Run, question: str) -> Outcome:
+    """Decides as a user who knows the edit: a step is repeated if it reads a changed source."""
+    case = copy.case
+    changes = case.changes(case.retried if way == "retry" else case.after)
+    stale = {it.name for source in changes for it in case.readers(source)}
+    asked = dict.fromkeys(re.findall(r"--reuse (\w+)", question))
+    repeat = [it for it in asked if re.match(r"step\d+|\w+", it)[0] in stale]
+    reuse = [it for it in asked if not repeat or it < repeat[0]]
+    if way == "retry":
+        run = failed.retry(*repeat[:1], reuse=reuse)
+    else:
+        flags = [f"--repeat={it}" for it in repeat] + [f"--reuse={it}" for it in reuse]
+        run = copy.submit("mesonctl", failed.id, *flags)
+    outcome = copy.wait(run)
+    outcome.question = question
+    outcome.decisions += [f"{it}: the user has asked to repeat it" for it in repeat]
+    return outcome

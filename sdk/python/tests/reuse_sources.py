@@ -34,6 +34,17 @@ class Hdf5(NamedTuple):
             file["value"] = int(self.text)
 
 
+class Booster(NamedTuple):
+    """A model of XGBoost that always predicts one number."""
+
+    text: str
+
+    def write(self, path: Path) -> None:
+        import xgboost
+
+        xgboost.train({"base_score": int(self.text)}, xgboost.DMatrix([[0]], [0]), 0).save_model(path)
+
+
 @dataclass(frozen=True)
 class Kind:
     # The expression that reads the source in Python, sh and R. Empty: that language does not read it.
@@ -41,7 +52,7 @@ class Kind:
     sh: str = ""
     R: str = ""
     # The templates of its files, by their paths. Those of a helper depend on the language.
-    files: dict[str, str | Database | Hdf5] = field(default_factory=dict)
+    files: dict[str, str | Database | Hdf5 | Booster] = field(default_factory=dict)
     variable: str = ""
     # Python statements at the top of the module, and at the start of the step.
     definition: str = ""
@@ -52,8 +63,6 @@ class Kind:
     package: str = ""
     is_for_scripts: bool = True
     starts_program: bool = False
-    # Whether code other than Python's opens the file.
-    is_native: bool = False
     # Its share of all choices. Slow libraries are rare.
     weight: float = 1
 
@@ -93,8 +102,8 @@ HELPERS = {
 def _native(name: str, read: str, path: str, **more) -> dict[str, Kind]:
     """Returns a reader whose code has the path, and one that gets the path as an argument."""
     return {
-        name: Kind(read.replace("PATH", path), is_native=True, **more),
-        f"argument for {name}": Kind(read.replace("PATH", "given#"), passed=path, is_native=True, **more),
+        name: Kind(read.replace("PATH", path), **more),
+        f"argument for {name}": Kind(read.replace("PATH", "given#"), passed=path, **more),
     }
 
 
@@ -178,7 +187,6 @@ KINDS = {
         sh='$(tail -n 1 "$ROOT/data/rows#.csv")',
         R='readLines(file.path(ROOT, "data/rows#.csv"))',
         files=_CSV,
-        is_native=True,
     ),
     "table": Kind(_SELECT, files=_TABLE, weight=0.5),
     "own table": Kind(
@@ -218,6 +226,33 @@ KINDS = {
         weight=0.4,
     ),
 }
+# They replace the kind "data" in some projects, so that all other seeds keep their meaning.
+LATER_KINDS = {
+    "awk": Kind(
+        f"subprocess.check_output(['awk', 'END {{ print }}', {_CSV_PATH}], text=True)",
+        """$(awk -v file="$ROOT/data/rows#.csv" 'BEGIN { while ((getline < file) > 0) last = $0; print last }')""",
+        files=_CSV,
+        starts_program=True,
+    ),
+    "R": Kind(
+        f"subprocess.check_output(['Rscript', '-e', 'cat(read.csv(\"%s\")$value)' % {_CSV_PATH}], text=True)",
+        R='read.csv(file.path(ROOT, "data/rows#.csv"))$value',
+        files=_CSV,
+        starts_program=True,
+    ),
+    "pattern in SQL": Kind(
+        "duckdb.sql(f\"select sum(value) from '{ROOT}/data/parts#/*.csv'\").fetchall()[0][0]",
+        files={"data/parts#/0.csv": "value\n0\n", "data/parts#/VALUE.csv": "value\nVALUE\n"},
+        prelude="import duckdb",
+        package="duckdb",
+    ),
+    "XGBoost": Kind(
+        'round(float(xgboost.Booster(model_file=f"{ROOT}/data/model#.json").inplace_predict([[0]])[0]))',
+        files={"data/model#.json": Booster("VALUE")},
+        prelude="import xgboost",
+        package="xgboost",
+    ),
+}
 
 
 class Source(NamedTuple):
@@ -226,7 +261,7 @@ class Source(NamedTuple):
 
     @property
     def kind(self) -> Kind:
-        return KINDS[self.name]
+        return KINDS.get(self.name) or LATER_KINDS[self.name]
 
     @property
     def is_outside(self) -> bool:
@@ -238,9 +273,10 @@ class Source(NamedTuple):
         return self.name == "optional file" or bool(self.kind.variable)
 
     @property
-    def allows_warning(self) -> bool:
-        """Whether the manual promises only a warning for some change of this source. Such a source has one reader."""
-        return self.name in ("own table", "listed variable") or (self.kind.is_native and not self.kind.passed)
+    def has_one_reader(self) -> bool:
+        """Whether no other step reads it. An answer to a question of Meson then concerns only this source."""
+        hidden = "data of a script", "cat", "DuckDB", "h5py"
+        return self.name in ("own table", "listed variable", *hidden, *LATER_KINDS)
 
 
 class State(NamedTuple):

@@ -1,10 +1,8 @@
 """Compares a continued run with a plain one.
 
-Only the plain run says which results and rows are right. A message of Meson can excuse a difference in two ways:
-
-* A warning excuses a reused step whose source `allows_warning`. The result must then be that of a plain run without
-  this one edit.
-* A reason that names a step excuses its repeat, unless the user has changed nothing that could concern the step.
+Only the plain run says which results and rows are right, and no message excuses a wrong one. A reason that names a step
+excuses its repeat, unless the user has changed nothing that could concern the step. Meson may ask the user only about a
+database that a step writes and the user has edited, or about an alert that may be a cleanup.
 """
 
 from __future__ import annotations
@@ -17,18 +15,18 @@ from itertools import takewhile
 
 from reuse_cases import Case, Step
 from reuse_runs import Outcome, step_of
-from reuse_sources import Source, State
+from reuse_sources import State
 
 # The figures of a verdict, in the order of the summary.
 WRONG = "wrong results"
-WARNED = "old results with a warning"
+ASKED = "questions"
 SILENT_TWICE = "effects twice without a message"
 NEEDLESS_TWICE = "effects twice without need"
 UNEXPLAINED = "needless repeats without a reason"
 FOR_ALERT = "repeats for an alert without undoes=False"
 NEEDLESS = "needless repeats"
 UNAFFECTED = "unaffected steps"
-FIGURES = (WRONG, WARNED, SILENT_TWICE, NEEDLESS_TWICE, UNEXPLAINED, FOR_ALERT, NEEDLESS, UNAFFECTED)
+FIGURES = (WRONG, ASKED, SILENT_TWICE, NEEDLESS_TWICE, UNEXPLAINED, FOR_ALERT, NEEDLESS, UNAFFECTED)
 
 
 @dataclass
@@ -63,10 +61,10 @@ class Referee:
 
     def decide(self) -> Verdict:
         verdict = Verdict()
-        warned = [it for it in self.case.changes(self.state) if self._is_kept_with_warning(it)]
-        values = {**self.state.values, **{it: self.case.before.values[it] for it in warned}}
-        plain = self.run_plainly(self.state._replace(values=values))
-        verdict.figures[WARNED] = int(bool(warned))
+        plain = self.run_plainly(self.state)
+        verdict.figures[ASKED] = int(bool(self.continued.question))
+        if self.continued.question and not self._may_ask():
+            verdict.faults.append(f"needless question: {self.continued.question}")
         self._compare_results(plain, verdict)
         self._compare_repeats(plain, verdict)
         return verdict
@@ -107,18 +105,16 @@ class Referee:
         if needless:
             verdict.cause = next(iter(self._reasons(min(needless))), "no reason")
 
-    def _is_kept_with_warning(self, source: Source) -> bool:
-        # A listing has seen the variables that existed, so their changes must repeat the step.
-        if not source.allows_warning or (source.kind.variable and self.case.before.values[source] is not None):
-            return False
-        kept = _names(self.case.readers(source)) & _names(self.case.finished) - self.repeated
-        doubts = filter(None, (re.match(r"steps? (.+?) (?:is|are) reused, but ", it) for it in self.continued.warnings))
-        return any(_mentions(doubt[1], name) for doubt in doubts for name in kept)
+    def _may_ask(self) -> bool:
+        case = self.case
+        has_edited_table = any(it.name == "own table" for it in case.changes(self.state))
+        has_alert = bool(case.alert and not case.alert.is_declared) and self.way == "retry"
+        return has_edited_table or has_alert or case.failure == "missing table"
 
     def _reasons(self, name: str) -> list[str]:
         """Returns the messages that name a step, except those about its reuse."""
         messages = [*self.continued.decisions, *self.continued.warnings]
-        return [it for it in messages if _mentions(it, name) and not re.search(": reused from | reused, but ", it)]
+        return [it for it in messages if _mentions(it, name) and ": reused from " not in it]
 
     def _unaffected(self) -> list[Step]:
         """Returns the steps whose repeat is needless: no change can reach them or an earlier step."""

@@ -62,12 +62,9 @@ def test_variable_counts_however_the_step_reads_it(project):
     run(project, SHOP_RATE="1")
     assert run(project, SHOP_RATE="2") == dict.fromkeys([*named, *whole], "2")
     assert run(project, SHOP_RATE="2", OLDPWD="/a", TERM_SESSION_ID="b") == {}
-    assert run(project, SHOP_RATE="2", UNRELATED="1").keys() == {"child"}
+    assert run(project, SHOP_RATE="2", UNRELATED="1").keys() == whole.keys()
     assert run(project).keys() == {*named, *whole}
-    # A copy depends on the variables of its time, so a new one gives a warning.
-    done = project.start("python", "flow.py", "{}", SHOP_RATE="3")
-    assert {name for name, it in json.loads(done.stdout).items() if it == ["succeeded", "3"]} == {*named, "child"}
-    assert "step copied is reused, but a listing of the environment did not have SHOP_RATE" in done.stderr
+    assert run(project, SHOP_RATE="3") == dict.fromkeys([*named, *whole], "3")
 
 
 def test_parameter_counts_only_if_the_step_reads_it(project):

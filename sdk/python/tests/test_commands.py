@@ -194,7 +194,7 @@ def resuming(project, stop, stops="(2, 4)"):
     project.write({"train.py": RESUMES.replace("STOPS", stops).replace("STOP", stop)})
 
 
-@pytest.mark.parametrize("flags", [[], ["--checkpoint=out"]])
+@pytest.mark.parametrize("flags", [["--copy"], ["--checkpoint=out"]])
 def test_kept_files_of_an_earlier_run_are_given_on_request(project, flags):
     resuming(project, "sys.exit(1)", "(2,)")
     failed, _ = run(project, *flags, "--", "python3", "train.py", "3", code=1)

@@ -4,6 +4,7 @@ import pytest
 from dynamic import load, noted, retry, until
 
 import meson
+from meson._client.client import ApiError
 
 
 @pytest.fixture(autouse=True)
@@ -129,8 +130,11 @@ def test_cancel_runs_finally_unless_forced(tmp_path, wait, force):
     assert noted(tmp_path) == before
     (tmp_path / "end").touch()
     # No call has returned the argument of the cleanup, so it may have undone the first call.
-    again = [] if force else ["start"]
-    assert (retry(run).result, noted(tmp_path)) == ("done", [*before, *again, "done", "release"])
+    if not force:
+        with pytest.raises(ApiError, match="may have undone its work"):
+            retry(run)
+    again, answer = ([], {}) if force else (["start"], {"from": "same"})
+    assert (retry(run, **answer).result, noted(tmp_path)) == ("done", [*before, *again, "done", "release"])
 
 
 def test_approval_returns_the_decision(tmp_path, project):

@@ -1,16 +1,20 @@
-"""A script in a copy gives the result of the shell, or its run says what has differed."""
+"""A script in a copy gives the result of the shell, or it fails with a command that does."""
 
 import random
+import re
 import shutil
 import subprocess
 
 import pytest
+from conftest import program
 from project import Project
-from test_scripts import run
+from test_scripts import fetch, run
 
 import meson
 from meson._client.client import Client
 
+# Unlike `--copy`, this does not declare that ignored files do not matter.
+IN_A_COPY = ["--option=cache=true", "--force"]
 FILES = {
     ".gitignore": ".env\nlocal.ini\n/src/data/raw/\n/src/logs/\n*.tmp\n",
     "models/old": "old",
@@ -48,19 +52,20 @@ HARMLESS = [
     'read("{root}/shared/rows")',
     'write("{root}/models/absolute")',
     'print(os.path.isdir("data"))',
+    'print(pathlib.Path("logs/old").is_dir())',
+    'write("{root}/src/logs/absolute")',
+    'print(open("logs/old/events", "a").write("appended"))',
 ]
-# A warning must have the word.
+# The error must have the word.
 DIFFERENT = {
-    'read(".env")': ".env",
     'print(os.path.exists("conf/local.ini"))': "conf/local.ini",
     'print(sorted(glob.glob("conf/*.ini")))': "conf/local.ini",
     'print(sorted(os.listdir("data")))': "data/b.tmp",
-    'print(sorted(it.name for it in HERE.glob("data/**/*.csv")))': "data/raw/",
-    'read(HERE / "data/raw/c.csv")': "data/raw/;",
-    'print(pathlib.Path("logs/old").is_dir())': "logs/;",
+    'print(sorted(it.name for it in HERE.glob("data/raw/**/*.csv")))': "data/raw/c.csv",
+    'read(HERE / "data/raw/c.csv")': "data/raw/c.csv",
+    'os.system("cat conf/local.ini")': "conf/local.ini",
     'read("../shared/rows")': "../shared/",
     'read(HERE.parent / "models/old")': "../models/",
-    'write("{root}/src/logs/absolute")': "real folder",
     'write("../models/forest")': "../models",
     'write(HERE.parent / "reports/forest")': "../reports",
 }
@@ -75,6 +80,16 @@ def warnings_of(id):
     return Client().get(f"/v1/runs/{id}").get("warnings", [])
 
 
+def remedy_in(done):
+    """Returns the first command in the error, with the options that keep it in a copy."""
+    command = re.search("run `([^`]+)`", done.stderr)[1]
+    return command.replace("mesonctl run", " ".join([program("mesonctl"), "run", *IN_A_COPY]))
+
+
+def own_lines(done):
+    return re.sub("meson: .*\n", "", done.stdout).splitlines()
+
+
 def create(root, lines):
     shutil.rmtree(root, ignore_errors=True)
     Project(root, "").write({**FILES, "src/train.py": HEAD + "\n".join(lines).replace("{root}", str(root))})
@@ -87,7 +102,7 @@ def files_of(root):
 
 
 @pytest.mark.parametrize("seed", range(len(DIFFERENT) + 2))
-def test_both_modes_equal_the_shell_or_the_copy_names_the_cause(seed, cluster, tmp_path):
+def test_command_equals_the_shell_or_names_one_that_does(seed, cluster, tmp_path):
     choose, root = random.Random(seed), tmp_path / "project"
     different = [*DIFFERENT.items()][seed : seed + 1]
     lines = choose.sample(HARMLESS, 4 if different else len(HARMLESS)) + [it for it, _ in different]
@@ -95,30 +110,71 @@ def test_both_modes_equal_the_shell_or_the_copy_names_the_cause(seed, cluster, t
     printed = subprocess.check_output(["sh", "-c", "python3 -B train.py"], cwd=root / "src", text=True)
     left, project = files_of(root), Project(root / "src", cluster.url)
 
-    create(root, lines)
-    id, done = run(project, "--in-place", "--", "python3", "train.py")
-    assert (done.stdout, files_of(root), warnings_of(id)) == (printed, left, [])
+    for flags in [], ["--in-place"]:
+        create(root, lines)
+        id, done = run(project, *flags, "--", "python3", "train.py")
+        assert (own_lines(done), files_of(root), warnings_of(id)) == (printed.splitlines(), left, [])
 
     create(root, lines)
-    id, done = run(project, "--", "python3", "train.py")
-    assert f"the repository begins at {root}" in done.stderr
+    _, done = run(project, *IN_A_COPY, "--", "python3", "train.py", code=len(different))
     for _, cause in different:
-        [warning] = warnings_of(id)
-        assert cause in warning and "--in-place" in warning and warning in done.stderr
-    if not different:
-        assert [it for it in done.stdout.splitlines() if not it.startswith("meson: ")] == printed.splitlines()
-        assert not warnings_of(id)
+        assert cause in done.stderr
+        remedy = remedy_in(done)
+        create(root, lines)
+        done = project.start("sh", "-c", remedy)
+        assert done.returncode == 0, done.stderr
+    assert own_lines(done) == printed.splitlines()
 
 
-def test_any_program_that_writes_above_its_copy_is_named(project):
-    id, _ = run(project, "--", "sh", "-c", "mkdir ../models; echo 1 >../models/forest; ls -A")
-    assert "are lost: ../models;" in warnings_of(id)[0]
+def test_write_above_the_copy_is_stored_and_fails(project):
+    script = "mkdir ../models; echo 1 >../models/forest; echo 2 >../out/tree; echo 3 >../gone; rm ../gone; echo 4 >log"
+    id, done = run(project, "--copy", "--", "sh", "-c", script, code=1)
+    assert "outside of its copy: ../models/forest, ../out/tree;" in done.stderr
+    outside = {"meson-outside/models/forest": "1\n", "meson-outside/out/tree": "2\n"}
+    assert fetch(project, id) == {**outside, "log": "4\n"}
 
 
-def test_any_program_that_creates_an_unsent_file_is_named(project):
+def test_script_stops_at_its_first_look(project):
     project.write({".gitignore": "corpus", "corpus": "mine"})
-    id, _ = run(project, "--", "sh", "-c", "test -e corpus || echo downloaded >corpus")
-    assert "were not sent: corpus;" in warnings_of(id)[0]
+    script = "test -e corpus || echo downloaded >corpus; sleep 600"
+    assert "--data corpus" in run(project, *IN_A_COPY, "--", "sh", "-c", script, code=1)[1].stderr
+    run(project, "--copy", "--", "sh", "-c", script.replace("600", "0"))
+
+
+def test_usual_leftovers_are_no_difference(project):
+    files = ".env", "env/pyvenv.cfg", ".cache/model", ".mypy_cache/a", "build/old.o", "notes.txt"
+    project.write({".gitignore": "\n".join(it.partition("/")[0] for it in files), **dict.fromkeys(files, "")})
+    project.write({"helper.py": "", "train.py": "import helper, importlib.metadata as it; it.entry_points()"})
+    script = "cat .git/HEAD .env env/pyvenv.cfg .cache/model .mypy_cache/a; rm -r build; PYTHONPATH=. python3 train.py"
+    run(project, *IN_A_COPY, "--", "sh", "-c", script)
+
+
+def test_new_ignored_file_is_not_hidden_by_the_cache(project):
+    project.write({".gitignore": "local.ini", "train.sh": "cat local.ini || echo default"})
+    command = "--option=cache=true", "--", "sh", "train.sh"
+    run(project, *command)
+    project.write({"local.ini": ""})
+    assert "lacks local.ini" in run(project, *command, code=1)[1].stderr
+
+
+@pytest.mark.parametrize("script", ["echo row >>history; wc -l <history", "cat ../neighbor || true"])
+def test_fallback_is_a_difference(project, script):
+    project.write({"app/.gitignore": "history", "app/history": "row\n", "neighbor": ""})
+    project.folder /= "app"
+    error = run(project, *IN_A_COPY, "--", "sh", "-c", script, code=1)[1].stderr
+    assert "the copy of your folder lacks" in error
+
+
+def test_script_that_needs_git_names_a_command_that_works(project):
+    project.run("git", "init", "-q")
+    _, done = run(project, "--copy", "--", "git", "status", code=1)
+    project.run("sh", "-c", remedy_in(done))
+
+
+def test_script_that_misses_its_own_write_fails(project):
+    project.write({"rate": "old"})
+    script = f"echo new >{project.folder}/rate; cat rate"
+    assert "use a relative path" in run(project, "--copy", "--", "sh", "-c", script, code=1)[1].stderr
 
 
 def test_only_names_of_the_list_are_stored(project):
@@ -129,9 +185,9 @@ def test_only_names_of_the_list_are_stored(project):
             open("../hunter2/log", "w")
     """
     project.write({"train.py": script, ".gitignore": "rows.csv", "rows.csv": ""})
-    id, done = run(project, "--", "python3", "train.py")
+    _, done = run(project, *IN_A_COPY, "--", "python3", "train.py", code=1)
     assert "hunter2" not in done.stdout + done.stderr and ".meson-" not in done.stdout
-    assert "above its folder" in str(warnings_of(id)) and "rows.csv" in str(warnings_of(id))
+    assert "lacks rows.csv" in done.stderr
 
 
 def test_absolute_path_into_an_earlier_copy_is_named(project):
@@ -140,21 +196,13 @@ def test_absolute_path_into_an_earlier_copy_is_named(project):
     project.write({"train.py": "import os; open('model', 'w'); open('best', 'w').write(os.path.abspath('model'))"})
     project.write({"score.py": "open(open('best').read())"})
     done = project.start("mesonctl", "run", "flow.py", "--wait")
-    [warning] = warnings_of(done.stdout.split()[0])
-    assert warning.startswith("step score used an absolute path") and "absolute path" in done.stdout + done.stderr
-
-
-def test_first_run_names_likely_inputs_before_it_waits(project):
-    project.write({".gitignore": "data\nlogs\nnotes\nweights", "data/a": "", "logs/a.csv": "", "notes": ""})
-    (project.folder / "weights").write_bytes(bytes(11 << 20))
-    first, second = (project.start("mesonctl", "run", "--detach", "--", "sh", "-c", "true").stderr for _ in range(2))
-    assert "the copy will lack data/, weights;" in first and not second
+    assert "used an absolute path into the copy of another attempt" in done.stdout + done.stderr
 
 
 def test_new_ignored_file_changes_neither_a_key_nor_a_result(project):
     project.write({".gitignore": "*.log", "a.log": "", "train.sh": "true"})
     keyed = project.run("mesonctl", "run", "--key=k", "--detach", "--", "sh", "train.sh")
-    first, _ = run(project, "--", "sh", "train.sh")
+    first, _ = run(project, "--copy", "--", "sh", "train.sh")
     project.write({"b.log": ""})
     assert project.run("mesonctl", "run", "--key=k", "--detach", "--", "sh", "train.sh") == keyed
     assert f"reused from run {first}" in run(project, "--from", first, "--", "sh", "train.sh")[1].stderr

@@ -31,7 +31,7 @@ def shell(script):
 
 
 def sent():
-    return [it for it in worktree.add(Bundle(os.getcwd()), ()) if it != ".gitignore"]
+    return [it for it in worktree.add(Bundle(os.getcwd()), (), "") if it != ".gitignore"]
 
 
 @pytest.mark.parametrize(

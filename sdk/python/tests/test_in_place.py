@@ -111,7 +111,6 @@ def test_default_of_the_project_can_be_overruled(project):
     assert "invalid tool.meson.in-place" in project.error("mesonctl", "run", "--", "sh", "-c", "true")
 
 
-@pytest.mark.filterwarnings("ignore:.* reused, but ")
 @pytest.mark.parametrize(("dynamic", "is_default"), [(False, False), (False, True), (True, False), (True, True)])
 def test_chain_shares_the_folder_and_repeats_only_changes(project, dynamic, is_default):
     flow = CHAIN.format(dynamic=dynamic, options="" if is_default else ", in_place=True")
@@ -133,12 +132,14 @@ def test_chain_shares_the_folder_and_repeats_only_changes(project, dynamic, is_d
 
 
 @pytest.mark.parametrize("command", ['["sh", "train.sh"]', '["python3", "-S", "train.sh"]'])
-def test_unobserved_script_is_never_reused(project, command):
-    flow = f"import meson\n@meson.workflow\ndef unseen():\n    meson.Script({command}, in_place=True)()"
+def test_any_script_is_reused_until_its_code_changes(project, command):
+    flow = f"import meson\n@meson.workflow\ndef seen():\n    meson.Script({command}, in_place=True)()"
     project.write({"flow.py": flow, "train.sh": ""})
     project.run("mesonctl", "run", "flow.py", "--wait")
-    listed = project.start("mesonctl", "run", "flow.py", "--from=last", "--dry-run", "--json").stdout
-    assert [it["fate"] for it in json.loads(listed)["steps"]] == ["runs"]
+    for edit, fate in ({}, "reused"), ({"train.sh": "# New."}, "runs"):
+        project.write(edit)
+        listed = project.start("mesonctl", "run", "flow.py", "--from=last", "--dry-run", "--json").stdout
+        assert [it["fate"] for it in json.loads(listed)["steps"]] == [fate]
 
 
 def test_second_run_in_a_folder_gets_a_warning(project):

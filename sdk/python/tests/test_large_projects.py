@@ -103,7 +103,8 @@ def test_step_gets_the_edit_but_no_earlier_writes(project: Any) -> None:
     script = "echo {} $(ls) $(cat data/* | wc -c); echo x > data/3; rm data/25; touch new"
     project.write({"old/a": "", "run.sh": script.format(1)})
     fill(project.folder)
-    assert "1 data old run.sh 2700000" in project.start("mesonctl", "run", "--", "sh", "run.sh").stdout.splitlines()
+    command = ("mesonctl", "run", "--copy", "--", "sh", "run.sh")
+    assert "1 data old run.sh 2700000" in project.start(*command).stdout.splitlines()
     project.write({"run.sh": script.format(2)})
     (project.folder / "old/a").unlink()
-    assert "2 data run.sh 2700000" in project.start("mesonctl", "run", "--", "sh", "run.sh").stdout.splitlines()
+    assert "2 data run.sh 2700000" in project.start(*command).stdout.splitlines()

@@ -7,10 +7,11 @@ import sqlite3
 from contextlib import closing, contextmanager
 
 import pytest
+from dynamic import until
 from project import Project
 from test_observed import User
 
-pytestmark = pytest.mark.filterwarnings("ignore:.* reused, but ")
+import meson
 
 DATABASE = """
 import contextlib, sqlite3
@@ -71,7 +72,7 @@ def failed_report(user):
     return run
 
 
-def test_own_inserts_are_no_change_and_foreign_ones_a_warning(user):
+def test_own_inserts_are_no_change_and_foreign_ones_a_question(user):
     failed_report(user)
     run = user.run("--from", "last")
     assert query(user, "select * from sales") == [(100,), (20,)], user.printed
@@ -79,10 +80,10 @@ def test_own_inserts_are_no_change_and_foreign_ones_a_warning(user):
 
     query(user, "insert into sales values (3)")
     (user.outside / "online").touch()
-    run = user.run("--from", "last")
-    assert run.result == 123, user.printed
-    [warning] = status(user, run)["warnings"]
-    assert "load" in warning and f"{user.outside}/sales.db" in warning
+    for command in ["run", "flow.py", "--from", "last"], ["retry", run.id]:
+        refusal = user.project.error("mesonctl", *command)
+        assert f"{user.outside}/sales.db" in refusal and "--reuse load --reuse load_2" in refusal
+    assert user.run("--from", "last", "--reuse", "load", "--reuse", "load_2").result == 123, user.printed
 
 
 def test_insert_of_a_called_workflow_is_no_certain_change(user):
@@ -92,8 +93,9 @@ def test_insert_of_a_called_workflow_is_no_certain_change(user):
     query(user, "create table sales (amount)")
     run = user.run()
     (user.outside / "online").touch()
+    refusal = user.project.error("mesonctl", "run", "flow.py", "--from", run.id)
+    assert "sales.db has changed, perhaps by a step of its run" in refusal
     assert run.retry().result == 1
-    assert "sales.db has changed, probably by a step of its run" in status(user, run)["warnings"][0]
 
 
 def test_dry_runs_name_the_file_and_the_user_can_keep_the_result(user):
@@ -132,7 +134,7 @@ def test_cache_notices_a_file_that_a_step_of_the_run_has_waited_for(user):
     assert [it["state"] for it in status(user, run)["steps"][:3]] == ["memoized", "succeeded", "succeeded"]
 
 
-def test_argument_counts_as_read_and_other_files_get_one_line(user):
+def test_files_of_programs_and_native_readers_count(user):
     steps = """
     @step(cache=True)
     def count(path, log):
@@ -147,13 +149,14 @@ def test_argument_counts_as_read_and_other_files_get_one_line(user):
     Project(user.outside, "").write({"rows": "1", "other": "1", "log": ""})
     assert not status(user, user.run()).get("warnings")
     (user.outside / "log").write_text("")
-    [warning] = status(user, user.run())["warnings"]
-    assert "count" in warning and "native" in warning and "were not checked" in warning
+    view = status(user, user.run())
+    assert ([it["state"] for it in view["steps"][:2]], view.get("warnings")) == (["memoized"] * 2, None)
     assert (user.outside / "log").read_text() == ""
-    (user.outside / "rows").write_text("2")
-    assert user.run().result[0] == "2"
+    Project(user.outside, "").write({"rows": "2", "other": "3"})
+    assert user.run().result == ("2", "3")
 
 
+@on_laptop
 def test_lost_files_are_named_in_the_output_of_both_commands(user):
     steps = """
     @step
@@ -174,11 +177,10 @@ def test_lost_files_are_named_in_the_output_of_both_commands(user):
     run = user.run()
     for name in "data.csv", "rows.log":
         (user.outside / name).unlink()
-    for command in ["run", "flow.py", "--from", run.id, "--dry-run"], ["retry", run.id]:
-        done = user.project.start("mesonctl", *command)
-        lines = (done.stdout + done.stderr).splitlines()
-        for step, name in ("create", "data.csv"), ("append", "rows.log"):
-            assert any(step in it and name in it and "is gone" in it for it in lines), lines
+    for command in ["run", "flow.py", "--from", run.id], ["retry", run.id]:
+        assert "rows.log, which is gone" in user.project.error("mesonctl", *command)
+        done = user.project.start("mesonctl", *command, "--reuse", "append", "--dry-run")
+        assert f"it has written {user.outside}/data.csv, which is gone" in done.stdout
 
 
 def test_cleanup_is_named_and_a_step_can_undo_nothing(user):
@@ -197,20 +199,21 @@ def test_cleanup_is_named_and_a_step_can_undo_nothing(user):
         print(text)
     """
     body = ["train()", "try:", "    upload()", "except Exception as error:", "    alert(f'{error}')", "    raise"]
-    for undoes, flags, count in [(True, [], 2), (True, ["--reuse", "train"], 1), (False, [], 1)]:
+    for undoes, flags, count in [(True, ["--from", "train"], 2), (True, ["--reuse", "train"], 1), (False, [], 1)]:
         (user.outside / "online").unlink(missing_ok=True)
         (user.outside / "trainings").write_text("")
         user.write(steps.replace("UNDOES", str(undoes)), body, "dynamic=True")
         run = user.run()
         (user.outside / "online").touch()
+        if undoes:
+            assert "the cleanup alert may have undone its work" in user.project.error("mesonctl", "retry", run.id)
         done = user.project.start("mesonctl", "retry", run.id, "--wait", *flags)
         assert done.returncode == 0, done.stderr
         assert (user.outside / "trainings").read_text() == "x" * count
-        assert ("train: repeated by the retry: the cleanup alert" in done.stderr) == (count == 2)
 
 
 @on_laptop
-def test_listing_depends_on_the_variables_of_its_time_in_both_clients(user):
+def test_listing_depends_on_all_variables_in_both_clients(user):
     steps = """
     os.environ.setdefault("SET_BY_AN_IMPORT", "1")
 
@@ -225,7 +228,7 @@ def test_listing_depends_on_the_variables_of_its_time_in_both_clients(user):
     view = status(user, user.run(RATE="1"))
     assert (view["steps"][0]["state"], view.get("warnings")) == ("memoized", None)
     view = status(user, user.run(RATE="1", KEY="1"))
-    assert view["steps"][0]["state"] == "memoized" and "KEY" in view["warnings"][0]
+    assert view["steps"][0]["state"] == "succeeded"
     assert user.run(RATE="2").result == "2"
 
 
@@ -271,10 +274,12 @@ def test_mount_that_hangs_is_named_and_hides_no_other_change(user, mounted):
     cached_reads(user)
     (user.outside / "near/rows").write_text("2")
     with mounted(user.outside / "far", "fuse"):
-        run = user.run()
-    assert run.result == ("1", "2")
-    [warning] = status(user, run)["warnings"]
-    assert f"{user.outside}/far/rows was not checked" in warning
+        run = meson.Run(user.project.run("mesonctl", "run", "flow.py"))
+        # The step then hangs, as in a fresh run.
+        until(lambda: all(it.get("reuse") for it in status(user, run)["steps"][:2]))
+    reasons = [it["reuse"] for it in status(user, run)["steps"][:2]]
+    assert "far/rows was not checked" in reasons[0] and "near/rows changed" in reasons[1]
+    user.project.start("mesonctl", "status", run.id, "--watch")
 
 
 @pytest.mark.parametrize("user", ["machines"], indirect=True)

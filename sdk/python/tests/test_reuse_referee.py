@@ -31,6 +31,7 @@ QUICK_SEEDS = [
     86,  # a cached step reads settings
     127,  # a graph has a cleanup step
     200,  # a child process reads changed data
+    601,  # R reads changed data
     771,  # an alert declares that it undoes nothing
     908,  # only the last script changes
     1082,  # the class of an argument changes
@@ -56,11 +57,6 @@ APART_SEEDS = [
 ]
 WAYS = ("retry", "from", "cache")
 MAX_NEEDLESS_SHARE = 0.05
-# With fewer unaffected steps, a single project could exceed that share.
-MIN_SAMPLE = 200
-
-# The referee shows the warnings of a run with its faults.
-pytestmark = pytest.mark.filterwarnings("ignore:step .* is reused, but ")
 
 # Uses the parts of the package that the projects use.
 WARM_UP = """
@@ -155,7 +151,7 @@ def totals(pytestconfig):
         for place, it in places.items():
             print(f"\n{place}: {it}")
     for place, it in places.items():
-        if it.total(UNAFFECTED) >= MIN_SAMPLE:
+        if "MESON_SEEDS" not in os.environ:
             assert it.needless_share < MAX_NEEDLESS_SHARE, f"too many needless repeats on {place}"
 
 

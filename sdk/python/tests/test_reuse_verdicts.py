@@ -26,15 +26,8 @@ def faults(kind, *, edited, seen, rows, warnings=(), decisions=()):
     return " ".join(Referee(case, "from", first, continued, run_plainly).decide().faults)
 
 
-def test_warning_excuses_an_old_result_of_a_hidden_read():
-    assert not faults("cat", edited=2, seen=1, rows=[1], warnings=[DOUBT])
-    assert "wrong result" in faults("cat", edited=2, seen=1, rows=[1])
-    assert "wrong result" in faults("cat", edited=2, seen=1, rows=[1], warnings=[DOUBT.replace("step1", "step2")])
-    assert "wrong result" in faults("cat", edited=2, seen=7, rows=[1], warnings=[DOUBT])
-
-
-@pytest.mark.parametrize("kind", ["settings", "data", "argument for cat", "library", "listed variable"])
-def test_warning_excuses_no_old_result_of_a_visible_read(kind):
+@pytest.mark.parametrize("kind", ["settings", "data", "cat", "own table", "library", "listed variable"])
+def test_warning_excuses_no_old_result(kind):
     assert "wrong result" in faults(kind, edited=2, seen=1, rows=[1], warnings=[DOUBT])
 
 

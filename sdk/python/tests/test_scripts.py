@@ -37,7 +37,7 @@ def test_command_runs_in_a_copy_and_keeps_written_files(project):
         project.run("git", *words.split())
     project.write({".env": "KEY=1", "env/pyvenv.cfg": "", "untracked": ""})
     (project.folder / "deleted").unlink()
-    id, done = run(project, "--data=data", "--mem=300m", "--env=TEXT=${{", "--", "sh", "train.sh", *TEXTS)
+    id, done = run(project, "--copy", "--data=data", "--mem=300m", "--env=TEXT=${{", "--", "sh", "train.sh", *TEXTS)
     assert done.stdout.split()[:7] == [".gitignore", "args.py", "changed", "data", "train.sh", "untracked", "${{"]
     assert ".env is not sent" in done.stderr and "out/broken" in done.stdout
     files = {"args": json.dumps(TEXTS), "changed": "b\n", "data/cache": "new\n"}
@@ -57,14 +57,16 @@ def test_copy_has_the_imports_of_the_original(project):
     script = "import json, lib, os; print(os.path.relpath(lib.__file__), os.path.exists('src/lib/key.json'))"
     project.write({"train.py": script, "tools/json.py": "raise SystemExit(1)", ".gitignore": "key.json"})
     project.write({"src/lib/__init__.py": "", "src/lib/key.json": "{}"})
-    assert project.run("mesonctl", "run", "--", "python3", "train.py", path=["src"]) == "src/lib/__init__.py False"
+    command = "mesonctl", "run", "--copy", "--", "python3", "train.py"
+    assert project.run(*command, path=["src"]) == "src/lib/__init__.py False"
 
 
 def test_large_project_is_refused_until_it_is_ignored(project):
     project.write({"images/all.bin": ""})
     with open(project.folder / "images/all.bin", "wb") as file:
         file.truncate(5 << 30)
-    assert "images has 5,120 MB; add it to .gitignore" in project.error("mesonctl", "run", "--", "true")
+    assert "images has 5,120 MB; add it to .gitignore" in project.error("mesonctl", "run", "--copy", "--", "true")
+    project.run("mesonctl", "run", "--", "true")
     project.write({".gitignore": "images/"})
     project.run("mesonctl", "run", "--detach", "--", "true")
 

@@ -47,7 +47,7 @@ pub(crate) struct Options {
     quick: bool,
     /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch,
     /// `clusters` those on a busy Slurm and Kubernetes, `cgroups` those in a virtual machine,
-    /// `differential` generated Python workflows, and `reuse-referee` continued runs with real libraries.
+    /// `observer` programs like Go and gdb, `differential` generated Python workflows, and `reuse-referee` continued runs with real libraries.
     #[arg(long, conflicts_with = "quick")]
     long: bool,
     /// Run the checks, and only the tests that the changes since this commit can affect. Uncommitted ones count too.
@@ -255,10 +255,19 @@ impl TestRun {
             self.phases.run(BUILD, rust::build_programs)?;
             self.quiet_suite("referee for reuse", &Tools::new()?, python::reuse_referee)
         };
+        let observer = || {
+            self.phases.run(BUILD, rust::build_programs)?;
+            self.quiet_suite(
+                "programs with the observer",
+                &Tools::new()?,
+                python::observer,
+            )
+        };
         let large = |version| self.front_end(&Tools::new()?, version, python::LARGE);
         match filter {
             Some("differential") => differential(),
             Some("reuse-referee") => reuse(),
+            Some("observer") => observer(),
             Some("clusters") => clusters(),
             Some("cgroups") => cgroups(),
             Some("callbacks") => callbacks(),
@@ -269,6 +278,7 @@ impl TestRun {
                 reuse(),
                 all_passed(python::OLDEST_AND_NEWEST.map(large).into()),
                 callbacks(),
+                observer(),
                 cgroups(),
                 clusters(),
             ]),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::slowest;
-use crate::setup;
+use crate::setup::{self, Need};
 use crate::shell::{self, cache, program, root, target};
 use crate::tools::{from_conda, path_with};
 
@@ -66,10 +66,38 @@ const FOR_REFEREE: &[&str] = &[
     "duckdb==2.0.1",
     "h5py==3.16.0",
     "scikit-learn==1.9.1",
+    "xgboost-cpu==3.2.0",
     "mlflow-skinny==3.19.0",
     // MLflow needs these for SQLite.
     "sqlalchemy==2.1.10",
     "alembic==1.20.1",
+];
+
+const FOR_OBSERVER: &[Need] = &[
+    Need {
+        installed: || shell::has("go"),
+        packages: &["golang-go"],
+    },
+    Need {
+        installed: || shell::has("musl-gcc"),
+        packages: &["musl-tools"],
+    },
+    Need {
+        installed: || shell::has("sudo"),
+        packages: &["sudo"],
+    },
+    Need {
+        installed: || shell::has("gdb"),
+        packages: &["gdb"],
+    },
+    Need {
+        installed: || shell::has("javac"),
+        packages: &["default-jdk-headless"],
+    },
+    Need {
+        installed: || shell::has("bwrap"),
+        packages: &["bubblewrap"],
+    },
 ];
 
 /// The tests for one process of pytest.
@@ -199,6 +227,16 @@ pub(super) fn callbacks() -> anyhow::Result<Command> {
     with_torch(&[])?;
     let mut pytest = pytest(&setup::conda_folder("callbacks"), PACKAGE, PACKAGE)?;
     pytest.arg("tests/long_callbacks.py");
+    Ok(pytest)
+}
+
+/// Returns the command that runs other people's programs with and without the observer.
+pub(super) fn observer() -> anyhow::Result<Command> {
+    setup::require_root("start containers", "run this command as root")?;
+    setup::debian(FOR_OBSERVER)?;
+    with_torch(&[])?;
+    let mut pytest = pytest(&setup::conda_folder("callbacks"), PACKAGE, PACKAGE)?;
+    pytest.arg("tests/long_unchanged_programs.py");
     Ok(pytest)
 }
 

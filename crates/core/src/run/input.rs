@@ -43,11 +43,8 @@ pub enum Input {
         instance: Instance,
         taken: Box<Taken>,
     },
-    /// Precedes one of these two if the work may be wrong. It only adds warnings to the run.
-    Doubted {
-        instance: Instance,
-        doubts: Vec<String>,
-    },
+    /// Replaces [`TakenOver`](Self::TakenOver) if the earlier work is in doubt. The step fails.
+    Doubted { instance: Instance, reason: String },
     /// Precedes the end of a promotion that has not moved its alias. It only adds a warning to the run.
     Noted { instance: Instance, note: String },
     /// The broker queued the attempt's request.
@@ -205,8 +202,10 @@ pub struct Judged {
     pub outdated: BTreeMap<NodeId, String>,
     /// The reasons for the others that run again: they follow one of these, or the rules for cleanups repeat them.
     pub implied: BTreeMap<NodeId, String>,
-    /// The warnings about the others.
-    pub doubts: Vec<(NodeId, String)>,
+    /// The steps about which the user must decide before the retry, with the reasons.
+    pub questions: BTreeMap<NodeId, String>,
+    /// The steps that only a retry keeps, because Meson may have missed a change.
+    pub doubts: BTreeMap<NodeId, String>,
 }
 
 impl Input {

@@ -30,7 +30,7 @@ pub struct Call {
     /// Whether the function was handling an exception.
     pub is_in_handler: bool,
     /// The calls whose results it got there, or in a `finally` block. It may have released them. An argument of unknown origin
-    /// may be from any call, so it adds the first one. A call that undoes nothing names only itself.
+    /// may be from any call, so it adds the first one, and the call itself. A call that undoes nothing names only itself.
     pub releases: Vec<CallId>,
     /// Whether the function has code that must run after a cancellation, such as a `finally` block.
     pub is_guarded: bool,

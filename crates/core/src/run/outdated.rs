@@ -1,10 +1,12 @@
 //! Finds the results that a retry must not keep. The code and the files of a run stay the same, but its machine can change.
 
-use std::collections::BTreeSet;
+use std::mem::take;
 use std::sync::Arc;
 
 use super::input::Judged;
-use super::judge::{OwnChanges, Present, Site, Subject, Verdict, Wish, Work, judge, with_reuse};
+use super::judge::{
+    OwnChanges, Present, Question, Site, Subject, Unseen, Verdict, Wish, Work, judge, with_reuse,
+};
 use super::key::RecordKey;
 use super::plan::Plan;
 use super::record::{Record, StepRecord};
@@ -37,7 +39,6 @@ impl Retry<'_> {
         let origin = header.as_ref().and_then(|it| it.from.as_deref());
         let owner = header.as_ref().map(|it| it.owner.clone());
         let (owner, mut found) = (owner.unwrap_or_default(), Judged::default());
-        let mut doubts = BTreeSet::new();
         for (at, _) in self.steps(&state).filter(|(_, it)| it.state.is_success()) {
             let Some(step) = self.plan.step(at.node).filter(|it| takes_over(it)) else {
                 continue;
@@ -56,6 +57,9 @@ impl Retry<'_> {
                 // The cache still has the result of a call.
                 if step.cache.is_none() || self.plan.function().is_none() {
                     found.implied.entry(at.node).or_insert(why);
+                    if let Some(why) = calls.unclear(self.plan, at).filter(|_| !is_wished) {
+                        found.questions.insert(at.node, why);
+                    }
                 }
                 continue;
             }
@@ -71,15 +75,17 @@ impl Retry<'_> {
             let subject = Subject {
                 work: Work::Result,
                 site,
-                is_observed: true,
+                unseen: Unseen::of(step),
                 is_analyzed: None,
             };
-            let changes = present.changes(&reads, &subject);
+            let mut changes = present.changes(&reads, &subject);
+            found
+                .doubts
+                .extend(changes.doubt.take().map(|it| (at.node, it)));
             match judge(Work::Result, &changes, Wish::None) {
                 Verdict::Repeat(why) => drop(found.outdated.insert(at.node, remedy(why))),
-                Verdict::Keep(all) | Verdict::Resume(all) => {
-                    doubts.extend(all.into_iter().map(|it| (at.node, it)));
-                }
+                Verdict::Ask(why) => drop(found.questions.insert(at.node, why)),
+                Verdict::Keep | Verdict::Resume => {}
             }
         }
         for (step, why) in &present.moved {
@@ -92,8 +98,11 @@ impl Retry<'_> {
                 .extend(node.map(|it| (it, with_reuse(why, step))));
         }
         self.add_followers(&state, &calls, &mut found);
-        doubts.retain(|it| self.cause_of_repeat(&found, it.0).is_none());
-        found.doubts = doubts.into_iter().collect();
+        let mut open = [take(&mut found.questions), take(&mut found.doubts)];
+        for steps in &mut open {
+            steps.retain(|node, _| self.cause_of_repeat(&found, *node).is_none());
+        }
+        [found.questions, found.doubts] = open;
         found
     }
 
@@ -174,6 +183,11 @@ impl Retry<'_> {
                 (None, None) => continue,
             };
             return Some(format!("cannot reuse step {step}: {problem}"));
+        }
+        let asked = judged.questions.iter();
+        let asked = asked.filter_map(|(node, why)| Some((name(*node)?, why)));
+        if let Some(question) = Question::about(asked, "--from") {
+            return Some(question.refusing("retry the run"));
         }
         // A checkpoint can be the work of days, so only the user gives it up.
         let has_checkpoint = |it: &StepRecord| !it.state.is_success() && it.has_checkpoint();

@@ -10,7 +10,7 @@ use super::decide::decide;
 use super::effect::Effect;
 use super::effects::effects;
 use super::input::{Input, Outcome, Taken};
-use super::judge::{ASKED, Present, doubts};
+use super::judge::{ASKED, Present, Question};
 use super::outdated::Retry;
 use super::plan::Plan;
 use super::record::RunHeader;
@@ -30,9 +30,12 @@ pub struct Verdicts {
     pub steps: Vec<StepVerdict>,
     /// Those that the run would get.
     pub warnings: Vec<String>,
-    /// Why the retry would be refused.
+    /// Why the retry or the new run would be refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
+    /// The parts of the refusal of a new run.
+    #[serde(skip)]
+    pub question: Option<Question>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -95,6 +98,7 @@ pub fn of_retry(retry: &Retry<'_>, present: &Present) -> Verdicts {
             (_, Some(first)) if first == at.node && Some(first) == retry.from => {
                 (Fate::Runs, ASKED.to_owned())
             }
+            _ if let Some(why) = judged.questions.get(&at.node) => (Fate::Unknown, why.clone()),
             (Some(why), _) => (Fate::Runs, why.clone()),
             (_, Some(first)) => (Fate::Runs, format!("it follows step {}", name(first))),
             _ if plan.is_cleanup(at.node) => (Fate::Unknown, "it cleans up".to_owned()),
@@ -111,14 +115,11 @@ pub fn of_retry(retry: &Retry<'_>, present: &Present) -> Verdicts {
             counts.add(&step.name, Fate::Unknown, "the run has not reached it");
         }
     }
-    let mut warnings = Vec::new();
-    for (node, doubt) in &judged.doubts {
-        warnings.extend((plan.step(*node)).and_then(|it| doubts::next(&warnings, it, doubt)));
-    }
     Verdicts {
         steps: counts.in_order_of(plan),
-        warnings: doubts::joined(&warnings),
+        warnings: Vec::new(),
         refusal: retry.refusal(&judged),
+        question: None,
     }
 }
 
@@ -126,6 +127,9 @@ pub fn of_retry(retry: &Retry<'_>, present: &Present) -> Verdicts {
 #[must_use]
 pub fn of_new_run(plan: &Plan, header: RunHeader, mut earlier: Vec<Earlier>) -> Verdicts {
     let later = earlier.first().map(|it| later_verdicts(it, &header));
+    let (later, mut asked) = later.unwrap_or_default();
+    // The walk below does not reach the calls of a function.
+    asked.retain(|_, _| plan.function().is_some());
     earlier.iter_mut().for_each(|it| it.replaces_cache = true);
     let (now, mut records) = (header.created_at, MemoryRecords::new());
     for (key, record) in create(header) {
@@ -153,15 +157,17 @@ pub fn of_new_run(plan: &Plan, header: RunHeader, mut earlier: Vec<Earlier>) -> 
             let found = is_due(plan, &records, &instance)
                 .then(|| takeover.find(plan, &records, &instance))
                 .flatten();
-            let (taken, doubts) = match found {
+            let (taken, doubt) = match found {
                 Some(it) if it.called.is_some() => {
                     counts.add(&step.name, Fate::Unknown, "its own run decides");
                     continue;
                 }
-                Some(it) => (it.taken, it.doubts),
-                None => (Taken::not("the earlier run has not run it"), Vec::new()),
+                Some(it) => (it.taken, it.doubt),
+                None => (Taken::not("the earlier run has not run it"), None),
             };
+            asked.extend(doubt.clone().map(|why| (step.name.clone(), why)));
             let (fate, reason) = match (&taken.reuse, step.has_own_key()) {
+                _ if let Some(why) = doubt => (Fate::Unknown, why),
                 (Reuse::Not(why), false) => (Fate::Runs, why.clone()),
                 (Reuse::Not(why), true) => (
                     Fate::Runs,
@@ -172,15 +178,10 @@ pub fn of_new_run(plan: &Plan, header: RunHeader, mut earlier: Vec<Earlier>) -> 
                 _ => (Fate::Reused, String::new()),
             };
             counts.add(&step.name, fate, reason);
-            let (at, taken) = (instance.clone(), Box::new(taken));
-            inputs.push_back(Input::Doubted {
-                instance: at,
-                doubts,
-            });
+            let taken = Box::new(taken);
             inputs.push_back(Input::TakenOver { instance, taken });
         }
     }
-    let later = later.unwrap_or_default();
     let is_judged = |name: &str| plan.step_named(name).is_some();
     for (_, step) in plan.definition().steps() {
         if counts.0.contains_key(&step.name) {
@@ -196,10 +197,12 @@ pub fn of_new_run(plan: &Plan, header: RunHeader, mut earlier: Vec<Earlier>) -> 
     // Only its function knows the steps of a dynamic workflow.
     let calls = later.into_iter().filter(|it| !is_judged(&it.step));
     steps.extend(calls.filter(|_| plan.function().is_some()));
+    let question = Question::about(&asked, "--repeat");
     Verdicts {
         steps,
-        warnings: doubts::joined(&journal(&records).warnings),
-        refusal: None,
+        warnings: journal(&records).warnings,
+        refusal: question.as_ref().map(|it| it.refusing("create the run")),
+        question,
     }
 }
 
@@ -225,7 +228,11 @@ fn answer(effect: Effect) -> Option<Input> {
 }
 
 /// Returns what is known about the steps of an earlier run without their new inputs: a change on the machine repeats them.
-fn later_verdicts(earlier: &Earlier, new: &RunHeader) -> Vec<StepVerdict> {
+/// Also returns the steps in doubt, with the reasons.
+fn later_verdicts(
+    earlier: &Earlier,
+    new: &RunHeader,
+) -> (Vec<StepVerdict>, BTreeMap<String, String>) {
     let (plan, origin) = (earlier.plan(), new.from.as_deref());
     let named = origin.iter().flat_map(|it| &it.reuse);
     let retry = Retry {
@@ -245,5 +252,22 @@ fn later_verdicts(earlier: &Earlier, new: &RunHeader) -> Vec<StepVerdict> {
             None => counts.add(&step.name, Fate::Unknown, NOT_YET),
         }
     }
-    counts.in_order_of(plan)
+    let repeated = origin.iter().flat_map(|it| &it.repeat);
+    let first = repeated.filter_map(|it| plan.step_named(it)).min();
+    // A new run repeats the calls that a cleanup may have undone.
+    let conflicts = judged
+        .questions
+        .iter()
+        .filter(|it| !judged.implied.contains_key(it.0));
+    let asked = judged
+        .doubts
+        .iter()
+        .chain(conflicts)
+        .filter_map(|(node, why)| {
+            let step = plan.step(*node).filter(|it| !it.has_own_key())?;
+            first
+                .is_none_or(|it| *node < it)
+                .then(|| (step.name.clone(), why.clone()))
+        });
+    (counts.in_order_of(plan), asked.collect())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::judge::Site;
+use super::judge::{Site, Unseen};
 use super::key::RecordKey;
 use super::plan::Plan;
 use super::reads::Reads;
@@ -17,6 +17,8 @@ pub struct Questions {
     pub shells: BTreeSet<String>,
     /// Each site has at least one.
     pub paths: BTreeMap<Site, BTreeSet<String>>,
+    /// Whether the user may have to decide about the work of a step.
+    pub may_ask: bool,
 }
 
 impl Questions {
@@ -28,6 +30,8 @@ impl Questions {
                 && let Some(step) = plan.step(at.node).filter(|it| takes_over(it))
             {
                 self.add(&Site::of(plan, step, &owner), reads, step.cache.is_some());
+                self.may_ask |=
+                    Unseen::of(step).doubt(reads).is_some() || !reads.changed.is_empty();
             }
         }
     }

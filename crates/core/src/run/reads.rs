@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::name_key::{NameKey, Search};
+use crate::definition::FORMAT_1;
 
 /// The limit for each list of a record.
 pub const MAX_ENTRIES: usize = 200;
@@ -75,7 +76,7 @@ pub enum Extent {
     /// The step ran in a container, with an executor of release 0.5, or below cluster version 6.
     #[default]
     Unknown,
-    /// A program or a native library may have read and written others.
+    /// A process that was not observed may have read and written others.
     Partial,
     Whole,
 }
@@ -117,7 +118,7 @@ pub struct Reads {
     /// Some of the files that it has left outside of its folder.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub written: BTreeSet<String>,
-    /// Other files that it has written: by appending, by an argument, or on the disk of one agent. Their loss is only a doubt.
+    /// Other files that it has changed, as by appending. After their loss, the user decides.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub touched: BTreeSet<String>,
     /// The absolute paths that it may have deleted or moved away.
@@ -128,12 +129,18 @@ pub struct Reads {
     pub changed: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Extent::is_unknown")]
     pub extent: Extent,
+    /// The name of a program that was not observed.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub unseen: String,
+    /// The keyed digests of the values of its secrets.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub secrets: BTreeSet<String>,
 }
 
 impl Reads {
     /// Stands for all variables, or all parameters.
     pub const ALL: &'static str = "*";
-    /// Stands for the variables that were set at that time.
+    /// Stands for the variables that were set at that time. A library has listed them during its import.
     pub const LISTED: &'static str = "**";
     /// Among the variables, the path of the program with this name.
     pub const INTERPRETER: &'static str = "python3";
@@ -146,6 +153,15 @@ impl Reads {
             ..Self::default()
         };
         reads.add_unseen_program();
+        reads
+    }
+
+    /// Returns what a run stores if its definition has this format. A replica of release 0.6 can hold format 1.
+    pub(super) fn in_format(&self, format: u16) -> Self {
+        let mut reads = self.clone();
+        if format == FORMAT_1 {
+            (reads.unseen, reads.secrets) = Default::default();
+        }
         reads
     }
 
@@ -189,6 +205,9 @@ impl Reads {
     #[must_use]
     pub fn after(mut self, checkpoint: Option<Self>) -> Self {
         let saved = checkpoint.unwrap_or_default();
+        if saved.extent == Extent::Partial {
+            (self.extent, self.unseen) = (saved.extent, saved.unseen);
+        }
         self.variables.extend(saved.variables);
         self.parameters.extend(saved.parameters);
         self.outside = saved.outside.into_iter().chain(self.outside).collect();
@@ -238,6 +257,7 @@ impl Reads {
     pub fn without_names(self) -> Self {
         let mut reads = Self::unknown();
         reads.parameters.insert(Self::ALL.to_owned());
+        reads.secrets = self.secrets;
         if !self.shell.is_empty() || !self.outside.is_empty() {
             reads.add_unlisted_data();
         }

@@ -64,13 +64,21 @@ pub(super) fn by_node(definition: &Definition) -> BTreeMap<NodeId, Vec<Release>>
     found
 }
 
-/// Returns the calls of a journal that have succeeded, and must run again because of a cleanup. Each has that cleanup.
+/// The cleanup that repeats a call.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Cleanup {
+    pub(super) id: CallId,
+    /// Whether its arguments show what it has released. Otherwise, it may also have undone nothing.
+    pub(super) has_source: bool,
+}
+
+/// Returns the calls of a journal that have succeeded, and must run again because of a cleanup.
 ///
 /// `repeats` says whether a call runs again for another reason. That undoes a cleanup around it.
 pub(super) fn calls<'e>(
     journal: impl IntoIterator<Item = &'e Entry>,
     repeats: impl Fn(&Call) -> bool,
-) -> BTreeMap<CallId, CallId> {
+) -> BTreeMap<CallId, Cleanup> {
     let (mut calls, mut succeeded) = (Vec::new(), BTreeSet::new());
     for entry in journal {
         match entry {
@@ -86,11 +94,16 @@ pub(super) fn calls<'e>(
     let places = BTreeMap::from_iter(calls.iter().enumerate().map(|(at, it)| (it.id, at)));
     let cleans_up = |call: &Call| call.is_in_handler || !call.releases.is_empty();
     // From a source to its cleanup. Those that overlap are one, with the cleanup that reaches furthest back.
-    let mut spans: Vec<(RangeInclusive<usize>, CallId)> = Vec::new();
+    let mut spans: Vec<(RangeInclusive<usize>, Cleanup)> = Vec::new();
     for (at, call) in calls.iter().enumerate().filter(|(_, it)| cleans_up(it)) {
         // Without a known source, it may have released anything.
         let sources = call.releases.iter().map(|it| places.get(it).copied());
-        let (mut first, mut widest) = (sources.min().flatten().unwrap_or(0).min(at), call.id);
+        let source = sources.min().flatten();
+        let mut first = source.unwrap_or(0).min(at);
+        let mut widest = Cleanup {
+            id: call.id,
+            has_source: source.is_some() && !call.releases.contains(&call.id),
+        };
         while let Some((inner, cleanup)) = spans.pop_if(|it| *it.0.end() >= first) {
             if *inner.start() <= first {
                 (first, widest) = (*inner.start(), cleanup);

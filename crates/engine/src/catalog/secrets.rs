@@ -78,6 +78,30 @@ pub(crate) async fn check(
         .try_for_each(|(name, owner)| check_use(&known, name, owner))
 }
 
+/// Returns the keyed digests of the values of secrets. One that cannot be read is missing.
+pub(crate) async fn digests(
+    node: &Node,
+    owner: &Owner,
+    names: &BTreeSet<String>,
+) -> BTreeMap<String, String> {
+    if names.is_empty() {
+        return BTreeMap::new();
+    }
+    let call = ReadSealed {
+        owner: owner.clone(),
+        names: names.clone(),
+    };
+    let sealed = node
+        .read(&ShardKey::cluster(), call, &describe(names))
+        .await;
+    let (sealing, naming) = (sealing_key(node.secret()), node.secret().name_key());
+    let digest = |(name, sealed): (String, Bytes)| {
+        let value = sealing.open_named(&name, &sealed)?;
+        Some((name, naming.digest(&value)))
+    };
+    sealed.into_iter().flatten().filter_map(digest).collect()
+}
+
 /// Names secrets in an error.
 pub(crate) fn describe(names: &BTreeSet<String>) -> String {
     let names = Vec::from_iter(names.iter().map(String::as_str));

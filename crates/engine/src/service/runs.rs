@@ -78,6 +78,7 @@ impl Engine {
         submitter: Submitter,
     ) -> Result<RunAccepted, EngineError> {
         let submission = self.submission(request, submitter).await?;
+        self.refuse_doubt(&submission).await?;
         let id = submit::submit(&self.node, submission).await?;
         Ok(RunAccepted { id })
     }

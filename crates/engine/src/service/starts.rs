@@ -63,7 +63,10 @@ impl Engine {
         submitter: Submitter,
     ) -> Result<RunAccepted, EngineError> {
         let id = match self.prepare_start(code, request, submitter).await? {
-            Start::New(submission) => submit::submit(&self.node, *submission).await?,
+            Start::New(submission) => {
+                self.refuse_doubt(&submission).await?;
+                submit::submit(&self.node, *submission).await?
+            }
             Start::Known(id) => id,
         };
         Ok(RunAccepted { id })

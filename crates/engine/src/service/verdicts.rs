@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use meson_core::ids::RunId;
-use meson_core::run::judge::{Sights, Site};
+use meson_core::run::judge::{Question, Sight, Sights, Site};
 use meson_core::run::outdated::Retry;
 use meson_core::run::preview::{self, Verdicts};
 use meson_core::run::{Input, Questions};
@@ -21,6 +21,13 @@ use crate::foundation::layout::ShardKey;
 use crate::runs::earlier::OpenEarlier;
 
 const ACTION: &str = "list the verdicts";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Asker {
+    User,
+    /// It needs only the refusal.
+    Admission,
+}
 
 fn refusal(reason: impl Into<String>, remedy: &str) -> EngineError {
     EngineError::BadInput {
@@ -104,7 +111,7 @@ impl Engine {
             return Err(refusal(reason, "name that run in `from`"));
         }
         let submission = self.submission(request, submitter).await?;
-        self.verdicts_of(run, submission).await
+        self.verdicts_of(run, submission, Asker::User).await
     }
 
     /// Does the same for a repeat with the code of `run`, or with that of its registered workflow if the request has `from`.
@@ -136,9 +143,21 @@ impl Engine {
             .prepare_start(code, request, Submitter::default())
             .await?
         {
-            Start::New(submission) => self.verdicts_of(run, *submission).await,
+            Start::New(submission) => self.verdicts_of(run, *submission, Asker::User).await,
             Start::Known(id) => Err(EngineError::RunExists { run: id }),
         }
+    }
+
+    /// Refuses a new run whose earlier work is in doubt. Its steps ask again about what only the run can find out.
+    #[boxed]
+    pub(super) async fn refuse_doubt(&self, submission: &Submission) -> Result<(), EngineError> {
+        let Some(origin) = &submission.from else {
+            return Ok(());
+        };
+        let verdicts = self.verdicts_of(&origin.run, submission.clone(), Asker::Admission);
+        let verdicts = verdicts.await?;
+        let refuse = |it: Question| Err(crate::admission::repeat::refusal(it.problem, it.remedy));
+        verdicts.question.map_or(Ok(()), refuse)
     }
 
     #[boxed]
@@ -146,6 +165,7 @@ impl Engine {
         &self,
         run: &RunId,
         submission: Submission,
+        asker: Asker,
     ) -> Result<Verdicts, EngineError> {
         let mut new = NewRun::check(&self.node, submission).await?;
         new.find_references(&self.node).await?;
@@ -161,8 +181,15 @@ impl Engine {
         };
         let (mut all, bundle) = (open.load(&self.node).await?, header.bundle.as_deref());
         let mut questions = present::questions(&all);
+        if asker == Asker::Admission && !questions.may_ask {
+            return Ok(Verdicts::default());
+        }
         let shells = std::mem::take(&mut questions.shells);
-        let sights = self.look(run.clone(), questions).await?;
+        let mut sights = self.look(run.clone(), questions).await?;
+        // The run itself waits longer for a check.
+        for site in sights.values_mut().filter(|_| asker == Asker::Admission) {
+            site.retain(|_, it| !matches!(it, Sight::Unchecked(_)));
+        }
         present::add_to(&self.node, &mut all, &header.id, bundle, shells, sights).await?;
         computed(move || preview::of_new_run(&plan, header, all)).await
     }

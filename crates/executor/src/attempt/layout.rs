@@ -9,7 +9,7 @@
 //!     spark/              temporary files of Spark
 //!     values              the file MESON_VALUES
 //!     output, progress    the files MESON_OUTPUT and MESON_PROGRESS
-//!     reads               what Python has read
+//!     reads               the log of the observer
 //!     report/             the file MESON_REPORT with its images
 //!     training/           the folder MESON_CHECKPOINT, and the files MESON_SAVE, MESON_NOTICE and MESON_METRICS
 //!       stacks, reason    what Python reports about its threads, and about its exception

@@ -3,6 +3,7 @@
 //! * [`guard`]: the parent of the executor, which kills the remaining processes if the executor dies.
 //! * [`children`]: all child processes, and their tasks. It reads them from [`meson_procfs`].
 //! * [`usage`]: memory and processor time. [`memory`]: memory limits, enforced with [`cgroup`] if possible.
+//! * [`observer`]: the library that reports which files they use.
 //! * [`sys`]: system calls between fork and exec.
 
 pub mod cgroup;
@@ -10,6 +11,7 @@ pub mod children;
 mod forked;
 pub mod guard;
 pub mod memory;
+pub mod observer;
 pub mod sys;
 pub mod usage;
 
@@ -58,6 +60,8 @@ pub struct Program {
     pub read_only: Vec<PathBuf>,
     /// Whether stderr is the pipe of stdout. Only one pipe keeps the exact order of all writes.
     pub has_one_pipe: bool,
+    /// The log for its observer. `None`: it runs untouched.
+    pub log: Option<PathBuf>,
 }
 
 impl Program {
@@ -83,10 +87,23 @@ impl Program {
         let of_path = |path: &Path| CString::new(path.as_os_str().as_bytes());
         let first = of_path(found.as_deref().unwrap_or(Path::new(name)));
         let argv = std::iter::once(first).chain(arguments.iter().map(|it| CString::new(&**it)));
+        let mut own = BTreeMap::from([("PWD".to_owned(), self.directory.display().to_string())]);
+        let file = files
+            .iter()
+            .map(|it| self.directory.join(it))
+            .find(|it| it.is_file());
+        if let Some((log, file)) = self.log.as_ref().zip(file)
+            && let Some(library) = observer::library_for(&file)
+        {
+            let preloaded = self.env.get(meson_observer::PRELOAD).map(String::as_str);
+            own.extend(observer::variables(library, log, preloaded));
+        }
         let plain = self
             .env
             .iter()
-            .filter(|it| !self.secrets.contains_key(it.0));
+            .filter(|it| !own.contains_key(it.0))
+            .chain(&own);
+        let plain = plain.filter(|it| !self.secrets.contains_key(it.0));
         let plain = plain.map(|(name, value)| (name, value.as_str()));
         let secrets = self.secrets.iter().map(|(name, it)| (name, it.expose()));
         let env = plain.chain(secrets);

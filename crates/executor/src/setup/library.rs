@@ -12,6 +12,9 @@ use std::path::{Path, PathBuf};
 /// The path of the files in a container.
 pub const IN_CONTAINER: &str = "/meson-lib";
 
+/// The name of the library that observes Python in a container.
+pub const OBSERVER: &str = "observer.so";
+
 /// The variable with the folders in which Python searches for packages.
 pub const PYTHON_PATH: &str = "PYTHONPATH";
 
@@ -38,6 +41,8 @@ pub fn write(folder: &Path, files: &[(&str, &[u8])], observes: bool) -> io::Resu
         fs::write(&file, content)?;
         fs::set_permissions(&file, Permissions::from_mode(0o644))?;
     }
+    fs::write(folder.join(OBSERVER), meson_observer::LIBRARY)?;
+    fs::set_permissions(folder.join(OBSERVER), Permissions::from_mode(0o644))?;
     if let Some(uv) = own_uv() {
         let link = folder.join(UV).join("uv");
         fs::create_dir_all(folder.join(UV))?;

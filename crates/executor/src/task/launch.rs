@@ -10,7 +10,7 @@ use super::new_process::{cold, forked};
 use super::program::{not_started, plan};
 use super::spark_launch::{Launch, installation};
 use super::supervisor::Supervisor;
-use super::{Attempt, prepare, spark, warm_runner};
+use super::{Attempt, observing, prepare, spark, warm_runner};
 use crate::attempt::render::LocalArtifacts;
 use crate::attempt::runner::{RunResult, StopSignal};
 use crate::environment;
@@ -78,6 +78,14 @@ async fn in_container(
     let mut container =
         docker::Container::for_step(spec, env, secrets, artifacts, attempt.layout, settings)?;
     container.gpus.clone_from(&attempt.gpus.uuids);
+    if settings.observes_step(spec) && observing::is_python(spec) {
+        container.log = Some(
+            attempt
+                .layout
+                .in_container()
+                .for_step(&attempt.layout.reads()),
+        );
+    }
     if spec.hosts.len() > 1 && settings.gang_network.is_none() {
         attempt.logs.stderr.note(
                     "the containers of this gang reach each other only on their `ports`; for PyTorch, an operator must \

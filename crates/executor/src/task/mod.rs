@@ -113,6 +113,8 @@ pub struct Context {
     pub watcher: Arc<Watcher>,
     /// The name of this machine, for URLs that users open. Known after the first subscription.
     pub host: OnceLock<String>,
+    /// Whether no link leads to the folders of the executor.
+    pub has_plain_paths: OnceLock<bool>,
     /// Cancelled when Slurm has announced the end of the job.
     pub ends_soon: CancellationToken,
 }
@@ -142,6 +144,7 @@ pub async fn run(
         let outcome = Box::pin(check::run(&payload, &mut stop, &events)).await;
         return events.ended(outcome).await;
     }
+    let workdir = Workdir::choose(&mut payload.spec, &context.settings);
     if workdir::runs_in_place(&payload.spec) {
         (payload.bundle, payload.spec.given) = (None, None);
     }
@@ -199,7 +202,7 @@ pub async fn run(
                         coordinators: &coordinators,
                         events: &events,
                         gpus: &gpus,
-                        workdir: &Workdir::default(),
+                        workdir: &workdir,
                         moments: &moments,
                         abandoned: &Notify::new(),
                         shared: shared.as_ref(),
@@ -233,7 +236,7 @@ pub async fn run(
     let succeeded = matches!(&outcome, Outcome::Completed(result) if result.failure.is_none());
     let resources = &payload.spec.resources;
     let stays_warm = home.map(|it| context.reuse.release(it, succeeded, resources, &own_layout));
-    drop(gpus);
+    drop((gpus, workdir));
     events.ended(outcome).await;
     if let Some(fixed) = fixed {
         fixed.delete().await;
@@ -351,9 +354,8 @@ impl Attempt<'_> {
             log.hide(secrets.masker());
         }
         let setting = observing::setting(self).await;
-        let is_python = setting.is_python;
         let mut outcome = self.run_prepared(&provided, &secrets, &setting, stop).await;
-        outcome.result().reads = observing::reads(self, &secrets.masker(), setting, Work::Result)
+        outcome.result().reads = observing::reads(self, &secrets, setting, Work::Result)
             .await
             .map(Box::new);
         if let Outcome::Completed(result) = &mut outcome
@@ -369,11 +371,7 @@ impl Attempt<'_> {
             failure.message = secrets.masker().mask(&failure.message);
         }
         if matches!(outcome, Outcome::Completed(_)) {
-            Box::pin(
-                self.workdir
-                    .warn_about_differences(self, &secrets, is_python),
-            )
-            .await;
+            Box::pin(self.workdir.warn_about_other_run(self, &secrets)).await;
         }
         let outcome = self.moments.end(outcome, &self.payload.spec).await;
         if self.workdir.keeps() {
@@ -409,7 +407,7 @@ impl Attempt<'_> {
         }
         // No note from before the start is the reason of a failure.
         self.logs.stderr.clear_tail();
-        let training = Training::new(self, secrets.masker(), provided.curves.clone(), setting);
+        let training = Training::new(self, secrets, provided.curves.clone(), setting);
         let (training, mut stop_process) = match training {
             Ok(training) => training,
             Err(failure) => return Outcome::failed(failure),
@@ -430,8 +428,11 @@ impl Attempt<'_> {
         let ((result, gpu), interruption) = tokio::select! {
             served = Box::pin(training.serve(step, stop, |it| has_succeeded(&it.0))) => served,
             never = report.follow(&self.context.changes) => never,
+            never = Box::pin(observing::follow(self, setting)) => never,
         };
         drop(progress);
+        Box::pin(observing::catch_up(self, setting, true)).await;
+        Box::pin(self.workdir.conclude(self, secrets, setting)).await;
         let full_disk = self.workdir.make_room(self).await;
         if !self.files.is_untouched() {
             report.finish().await;
@@ -467,6 +468,11 @@ impl Attempt<'_> {
                     ..TaskResult::default()
                 }))
             }
+            EndCause::Stopped | EndCause::Exited { .. }
+                if let Some(failure) = self.workdir.difference(self) =>
+            {
+                failed(failure, usage)
+            }
             EndCause::Stopped => killed(usage),
             EndCause::Lost(failure) => failed(failure, usage),
             EndCause::OutOfMemory(reason) => failed(TaskFailure::out_of_memory(reason), usage),
@@ -488,7 +494,7 @@ impl Attempt<'_> {
                     if let Err(failure) = reported {
                         return failed(failure, usage);
                     }
-                    let failure = self.with_line_endings(failure);
+                    let failure = self.workdir.explain(self.with_line_endings(failure));
                     return match out_of_memory {
                         Some(reason) => {
                             let message = failure.0.message.replacen(MAYBE_OUT_OF_MEMORY, "", 1);
@@ -500,6 +506,7 @@ impl Attempt<'_> {
                     };
                 }
                 let collect = async {
+                    observing::check_missed(self)?;
                     calls::report_warning(self, secrets).await;
                     training.commit_score().await?;
                     let outputs = collect::outputs(self, secrets).await?;
@@ -515,6 +522,10 @@ impl Attempt<'_> {
                         usage,
                         ..TaskResult::default()
                     })),
+                    // The command has done its work, so it must not run again.
+                    Err(failure) if self.workdir.is_by_ticket() => {
+                        failed(TaskFailure::permanent(failure.0.message), usage)
+                    }
                     Err(failure) => failed(failure, usage),
                 }
             }

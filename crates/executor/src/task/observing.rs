@@ -3,7 +3,7 @@
 use std::mem::take;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use meson_core::expression::Piece;
 use meson_core::run::judge::Work;
@@ -12,11 +12,18 @@ use meson_core::units::Timestamp;
 use meson_protocol::shell;
 
 use super::Attempt;
-use crate::attempt::masking::Masker;
+use super::workdir::PAUSE;
+use crate::attempt::changes::WRITTEN;
 use crate::attempt::reads::{Named, Setting, hiding};
 use crate::failure::TaskFailure;
 use crate::runtimes::reuse::files::Keeps;
+use crate::setup::secrets::Secrets;
 use crate::setup::storage::{blocking, now};
+
+/// The main thread reads a log with at most this many new bytes.
+const FEW_BYTES: u64 = 16 << 10;
+/// The longest pause between two looks at the log.
+const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 
 /// `is_unpacked`: the working directory is not that of the last attempt.
 pub(super) async fn begin(attempt: &Attempt<'_>, is_unpacked: bool) -> Result<(), TaskFailure> {
@@ -26,10 +33,19 @@ pub(super) async fn begin(attempt: &Attempt<'_>, is_unpacked: bool) -> Result<()
         .enter(&attempt.payload.spec.task.run);
     if let Some(home) = attempt.home.filter(|_| is_of_other_run) {
         let files = Arc::clone(attempt.files);
-        if blocking(move || files.observation().forget_if_outdated(&files.layout)).await? {
+        if blocking(move || files.observation().forget_if_outdated()).await? {
             home.end_process();
         }
     }
+    let begun = attempt
+        .files
+        .observation()
+        .begin(attempt.layout, attempt.workdir.follows());
+    begun.map_err(|error| {
+        TaskFailure::infrastructure(format!(
+            "cannot create the log of the observer: {error}; check the disk of the agent"
+        ))
+    })?;
     let is_watched = attempt.files.keeps == Keeps::Process && !is_unpacked;
     if attempt.payload.bundle.is_none() || is_watched || !attempt.context.settings.observes {
         return Ok(());
@@ -65,7 +81,20 @@ pub(super) async fn setting(attempt: &Attempt<'_>) -> Setting {
         .as_ref()
         .is_some_and(|it| !it.folders.is_empty());
     let since = now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let own = Vec::from_iter(own.into_iter().flatten().map(Path::to_owned));
+    let mut own = Vec::from_iter(own.into_iter().flatten().map(Path::to_owned));
+    let is_plain = *context
+        .has_plain_paths
+        .get_or_init(|| own.iter().all(|it| is_plain(it)));
+    let layout = attempt.layout.of_step(spec);
+    let mut work = vec![layout.for_step(&layout.work())];
+    own.push(layout.root().to_owned());
+    // The working directory of a process has no links.
+    if !(is_plain && attempt.is_in_sandbox) {
+        for paths in [&mut own, &mut work] {
+            let real = Vec::from_iter(paths.iter().filter_map(|it| it.canonicalize().ok()));
+            paths.extend(real);
+        }
+    }
     let shell = context.inherited.shell(&spec.task.run, settings);
     let key = attempt.payload.name_key.clone();
     // A check needs the key, and runs in no container.
@@ -77,7 +106,12 @@ pub(super) async fn setting(attempt: &Attempt<'_>) -> Setting {
     }
     Setting {
         is_python: is_python(spec),
-        is_partial: has_checkpoint || spec.given.is_some() || spec.hosts.len() > 1,
+        is_gang: spec.hosts.len() > 1,
+        is_resumed: has_checkpoint,
+        original: attempt.workdir.original(),
+        has_old_files: spec.given.is_some(),
+        is_real_folder: attempt.workdir.is_by_ticket(),
+        work: work.iter().map(|it| it.display().to_string()).collect(),
         is_in_place: attempt.workdir.in_place().is_some(),
         started_at: Timestamp(since.as_millis() as u64),
         shell: shell.filter(|_| !is_container),
@@ -89,19 +123,78 @@ pub(super) async fn setting(attempt: &Attempt<'_>) -> Setting {
     }
 }
 
+fn is_plain(path: &Path) -> bool {
+    path.canonicalize().ok().is_none_or(|it| it == path)
+}
+
+/// Reads the log while the step runs, so that it stays short, and the working directory learns of each entry in time.
+pub(super) async fn follow(attempt: &Attempt<'_>, setting: &Setting) -> ! {
+    let pause = if attempt.workdir.follows() {
+        PAUSE
+    } else {
+        FOLLOW_EVERY
+    };
+    tokio::time::sleep(pause).await;
+    loop {
+        let change = attempt
+            .context
+            .changes
+            .next(&attempt.layout.reads(), WRITTEN, FOLLOW_EVERY);
+        if !catch_up(attempt, setting, false).await {
+            change.await;
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Reads the new entries. With `is_last`, the step has ended. Returns whether another call is due, even without any.
+pub(super) async fn catch_up(attempt: &Attempt<'_>, setting: &Setting, is_last: bool) -> bool {
+    loop {
+        let backlog = attempt.files.observation().backlog();
+        let has_read = match backlog {
+            0 => false,
+            1..=FEW_BYTES => attempt.files.observation().follow(setting),
+            _ => {
+                let (files, setting) = (Arc::clone(attempt.files), setting.clone());
+                blocking(move || files.observation().follow(&setting))
+                    .await
+                    .unwrap_or(false)
+            }
+        };
+        let is_done = !has_read || backlog <= FEW_BYTES;
+        let is_due = attempt.workdir.follow(attempt, is_last && is_done).await;
+        if is_done {
+            return is_due;
+        }
+    }
+}
+
+/// Fails a function that has looked for an unsent path of the project, and has not created it.
+pub(super) fn check_missed(attempt: &Attempt<'_>) -> Result<(), TaskFailure> {
+    let observation = attempt.files.observation();
+    let mut missed = observation.missed();
+    match missed.find(|it| !attempt.layout.work().join(it).exists()) {
+        Some(path) => Err(TaskFailure::permanent(format!(
+            "the function has looked for {path} of your project, which steps do not get; add files=[{path:?}] to the step, \
+             or pass it as an argument of the type pathlib.Path"
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Returns the record for a checkpoint, or for the end of the attempt.
 pub(super) async fn reads(
     attempt: &Attempt<'_>,
-    secrets: &Masker,
+    secrets: &Secrets,
     setting: Setting,
     work: Work,
 ) -> Option<Reads> {
     attempt.context.settings.observes.then_some(())?;
     let (files, spec) = (Arc::clone(attempt.files), &attempt.payload.spec);
-    let is_quick = work == Work::Result
-        && setting.named.is_empty()
-        && files.observation().is_unchanged(&files.layout);
-    let read = move || files.observation().reads(&files.layout, &setting, work);
+    let is_quick =
+        work == Work::Result && setting.named.is_empty() && files.observation().is_unchanged();
+    let key = setting.key.clone();
+    let read = move || files.observation().reads(&setting, work);
     let mut reads = match is_quick {
         true => read(),
         false => blocking(read).await.ok()?,
@@ -115,7 +208,11 @@ pub(super) async fn reads(
         reads.parameters.insert(Reads::ALL.to_owned());
     }
     hide_names(attempt, &mut reads);
-    if spec.uses_secrets && reads.names().any(|it| secrets.has_value(it)) {
+    let values = secrets.variables().values();
+    reads.secrets = values
+        .filter_map(|it| Some(key.as_ref()?.digest(it.expose())))
+        .collect();
+    if spec.uses_secrets && reads.names().any(|it| secrets.are_in(it)) {
         return Some(reads.without_names());
     }
     Some(reads.within_limit())
@@ -134,7 +231,7 @@ fn hide_names(attempt: &Attempt<'_>, reads: &mut Reads) {
     reads.variables = hiding::names(take(&mut reads.variables), key, is_set);
 }
 
-fn is_python(spec: &LaunchSpec) -> bool {
+pub(super) fn is_python(spec: &LaunchSpec) -> bool {
     let words = match &spec.kind {
         LaunchKind::Function(_) => return true,
         LaunchKind::Argv(words) => words,
@@ -145,5 +242,8 @@ fn is_python(spec: &LaunchSpec) -> bool {
         _ => return false,
     };
     let first = words.first().map(|it| &it.0[..]);
+    // With these, it does not import `sitecustomize`.
+    let option = words.get(1).map(|it| &it.0[..]);
     matches!(first, Some([Piece::Text(name)]) if name == "python3" || name == "python")
+        && !matches!(option, Some([Piece::Text(it)]) if it.starts_with('-') && it.contains(['I', 'E', 'S']))
 }

@@ -117,6 +117,7 @@ pub(super) fn plan(
         directory: layout.work(),
         read_only: artifacts.read_only.clone(),
         has_one_pipe: spec.options.one_log,
+        log: context.settings.observes_step(spec).then(|| layout.reads()),
     })
 }
 

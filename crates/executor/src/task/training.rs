@@ -29,10 +29,10 @@ use super::{Attempt, notice};
 use crate::attempt::changes::CREATED;
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::{NOTICE_FOLLOWS, SAVE};
-use crate::attempt::masking::Masker;
 use crate::attempt::reads::Setting;
 use crate::attempt::runner::{DEFAULT_GRACE, Stop, StopSignal};
 use crate::failure::TaskFailure;
+use crate::setup::secrets::Secrets;
 use crate::setup::storage::{blocking, now};
 use crate::telemetry::metrics::{Metrics, SavedCurves};
 
@@ -76,7 +76,7 @@ pub(super) enum Interruption {
 pub(super) struct Training<'a> {
     attempt: &'a Attempt<'a>,
     setting: &'a Setting,
-    masker: Masker,
+    secrets: &'a Secrets,
     folder: Arc<Folder>,
     metrics: Arc<Mutex<Metrics>>,
     watchdog: Watchdog<'a>,
@@ -96,7 +96,7 @@ impl<'a> Training<'a> {
     /// Also returns the signal for the process.
     pub(super) fn new(
         attempt: &'a Attempt<'a>,
-        masker: Masker,
+        secrets: &'a Secrets,
         curves: SavedCurves,
         setting: &'a Setting,
     ) -> Result<(Self, StopSignal), TaskFailure> {
@@ -104,6 +104,7 @@ impl<'a> Training<'a> {
         let folder = folder.map_err(|error| {
             TaskFailure::infrastructure(format!("cannot open the task folder: {error}"))
         })?;
+        let masker = secrets.masker();
         let watchdog = Watchdog::new(attempt, masker.clone());
         let metrics = Metrics::new(
             Arc::clone(&folder),
@@ -120,7 +121,7 @@ impl<'a> Training<'a> {
         let training = Self {
             attempt,
             setting,
-            masker,
+            secrets,
             folder,
             metrics: Arc::new(Mutex::new(metrics)),
             watchdog,
@@ -441,7 +442,7 @@ impl<'a> Training<'a> {
                     (metrics.save(), metrics.take_scores())
                 };
                 let (setting, work) = (self.setting.clone(), Work::Checkpoint);
-                let reads = observing::reads(self.attempt, &self.masker, setting, work).await;
+                let reads = observing::reads(self.attempt, self.secrets, setting, work).await;
                 scores.reads = reads.map(Box::new);
                 snapshot?
                     .commit(coordinators, committed + 1, scores, curves, || {

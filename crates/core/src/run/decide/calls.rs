@@ -14,7 +14,6 @@ use crate::run::input::Outcome;
 use crate::run::journal::{
     Call, CallId, Cause, Change, Entry, Request, StoredCallee, Suspension, Turn,
 };
-use crate::run::judge::doubts;
 use crate::run::key::{Family, Scan};
 use crate::run::limits;
 use crate::run::plan::Plan;
@@ -107,18 +106,7 @@ impl Transition<'_> {
     pub(super) fn warn(&mut self, instance: &Instance, text: &str) {
         let text = truncate(text, limits::REASON_BYTES).replace(char::is_control, " ");
         let known = journal(&self.records).warnings;
-        let others = known.iter().filter(|it| !doubts::is_doubt(it));
-        let has_room = others.count() < limits::WARNINGS && !doubts::is_doubt(&text);
-        if has_room && !known.contains(&text) {
-            self.change(instance, Change::Warned(text));
-        }
-    }
-
-    /// Warns that the work of a step is kept, and may be wrong.
-    pub(super) fn doubt(&mut self, instance: &Instance, doubt: &str) {
-        let doubt = truncate(doubt, limits::REASON_BYTES).replace(char::is_control, " ");
-        let (step, known) = (self.plan.step(instance.node), journal(&self.records));
-        if let Some(text) = step.and_then(|it| doubts::next(&known.warnings, it, &doubt)) {
+        if known.len() < limits::WARNINGS && !known.contains(&text) {
             self.change(instance, Change::Warned(text));
         }
     }

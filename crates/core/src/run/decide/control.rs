@@ -262,9 +262,6 @@ impl Transition<'_> {
             let steps = steps.into_iter().collect();
             self.emit(RunEvent::ResultsOutdated { steps });
         }
-        for (step, doubt) in &judged.doubts {
-            self.doubt(&Instance::new(*step, IterPath::default()), doubt);
-        }
         self.retry_calls(from, reuse);
         self.enter_again(status);
         Ok(())

@@ -181,11 +181,9 @@ impl Transition<'_> {
                 reuse,
                 judged,
             } => self.retry(&status, *from, *after, reuse, judged)?,
-            Input::Doubted { instance, doubts } => {
+            Input::Doubted { instance, reason } => {
                 self.check(instance, Attempt(0))?;
-                if self.is_looking(instance) {
-                    doubts.iter().for_each(|it| self.doubt(instance, it));
-                }
+                self.doubted(instance, reason);
             }
             Input::Noted { instance, note } => {
                 self.check(instance, Attempt(0))?;

@@ -46,7 +46,11 @@ impl Transition<'_> {
 
     /// Must be called before the step ends. `None`: the attempt was not observed.
     pub(super) fn observe(&mut self, instance: &Instance, reads: Option<&Reads>) {
-        let step = Instance::new(instance.node, IterPath::default());
+        let stored = reads.map(|it| it.in_format(self.plan.definition().format));
+        let (reads, step) = (
+            stored.as_ref(),
+            Instance::new(instance.node, IterPath::default()),
+        );
         let usual = match (stored_reads(&self.records, &step), reads) {
             (None, None) => return,
             (Some(usual), _) => usual,

@@ -1,10 +1,13 @@
 //! Gives a step the result or the checkpoint of an [earlier run](crate::run::takeover).
 
-use super::Transition;
 use super::search::iteration;
+use super::{Transition, truncate};
 use crate::ids::{Instance, NodeId};
 use crate::run::event::RunEvent;
+use crate::run::failure::{Failure, FailureClass};
 use crate::run::input::Taken;
+use crate::run::judge::Question;
+use crate::run::limits;
 use crate::run::record::{LoopProgress, StepPhase, StepState};
 use crate::run::state::header;
 use crate::run::training::SavedFolder;
@@ -14,6 +17,25 @@ impl Transition<'_> {
         self.state()
             .step(instance)
             .is_some_and(|it| it.phase == StepPhase::LookUp)
+    }
+
+    /// Fails a step about whose earlier work only the user can decide.
+    pub(super) fn doubted(&mut self, instance: &Instance, reason: &str) {
+        let is_due = self.is_looking(instance) && self.state().is_needed(instance);
+        let reason = truncate(reason, limits::REASON_BYTES / 2).to_owned();
+        let step = self.plan.step(instance.node).filter(|_| is_due);
+        if let Some(question) = Question::about(step.map(|it| (&it.name, &reason)), "--repeat") {
+            let failure = Failure::new(
+                FailureClass::Step,
+                question.refusing("continue the earlier run"),
+            );
+            self.end_step(
+                instance,
+                StepState::Failed,
+                Some(failure),
+                Default::default(),
+            );
+        }
     }
 
     pub(super) fn taken_over(&mut self, instance: &Instance, taken: &Taken) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Present, Site, Subject, Verdict, Wish, Work, judge};
+use super::{Present, Site, Subject, Unseen, Verdict, Wish, Work, judge};
 use crate::definition::Step;
 use crate::expression::typed;
 use crate::run::name_key::NameKey;
@@ -33,6 +33,10 @@ pub struct Provenance {
 #[derive(Debug, Clone)]
 pub struct Cached {
     pub site: Site,
+    /// The names of its secrets.
+    pub secrets: BTreeSet<String>,
+    unseen: Unseen,
+    format: u16,
     is_function: bool,
     has_version: bool,
     returns_types: bool,
@@ -51,6 +55,9 @@ impl Cached {
         let names = params.keys();
         Some(Self {
             site: Site::of(plan, step, &header.owner),
+            secrets: step.secrets.values().cloned().collect(),
+            unseen: Unseen::of(step),
+            format: plan.definition().format,
             is_function: step.is_function(),
             returns_types: plan.returns_types(step),
             has_version: cache.version.is_some(),
@@ -68,7 +75,7 @@ impl Cached {
     /// Returns what to store with a result of this run.
     #[must_use]
     pub fn provenance(&self, reads: Option<&Reads>) -> Provenance {
-        let reads = reads.cloned().unwrap_or_else(Reads::unknown);
+        let reads = reads.map_or_else(Reads::unknown, |it| it.in_format(self.format));
         Provenance {
             bundle: self.header.bundle.clone(),
             parameters: self.parameters(&reads, None),
@@ -102,7 +109,7 @@ impl Cached {
         let subject = Subject {
             work: Work::Result,
             site: &self.site,
-            is_observed: provenance.is_some(),
+            unseen: provenance.map_or(Unseen::None, |_| self.unseen),
             is_analyzed: is_analyzed.then_some(&is_in_key),
         };
         let mut unknown = Reads::unknown();
@@ -121,6 +128,22 @@ impl Cached {
         {
             changes.code.push(typed::CHANGE.to_owned());
         }
-        judge(Work::Result, &changes, Wish::None)
+        let is_replaced = |name: &&String| {
+            let digest = present.secrets.get(*name);
+            digest.is_none_or(|it| !reads.secrets.contains(it))
+        };
+        let replaced = self.secrets.iter().filter(is_replaced);
+        changes
+            .inputs
+            .extend(replaced.map(|name| format!("secret {name}")));
+        match judge(Work::Result, &changes, Wish::None) {
+            Verdict::Ask(why) if self.unseen.doubt(reads).as_ref() == Some(&why) => {
+                Verdict::Repeat(format!(
+                    "{why}; if it depends only on its code and inputs, give it `observe=False`"
+                ))
+            }
+            Verdict::Ask(why) => Verdict::Repeat(why),
+            other => other,
+        }
     }
 }

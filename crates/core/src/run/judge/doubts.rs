@@ -1,83 +1,95 @@
-//! The warnings of a run about work that it keeps in doubt. They are stored among its other warnings.
+//! Work that may be wrong, although no change is certain. Neither keeping nor repeating it is safe, so the user decides.
 
-use crate::definition::{Batching, Program, Step};
+use crate::definition::{Batching, Program, Step, StepKind};
+use crate::run::reads::{Extent, Reads};
 
-/// Why kept work may be wrong. Each text follows the words "is reused, but".
-pub type Doubts = Vec<String>;
+/// A refusal explains this many steps.
+const EXPLAINED: usize = 3;
 
-const JOINT: &str = " is reused, but ";
-/// The limits for one step, whose iterations can each name another file, and for a run.
-const PER_STEP: usize = 4;
-const PER_RUN: usize = 48;
-const MORE: &str = "more steps are reused in doubt, and the run has no room for their warnings";
-
-/// Returns whether a warning is about reuse.
-pub(crate) fn is_doubt(warning: &str) -> bool {
-    parts(warning).is_some() || warning == MORE
+/// What a step declares about the outside files that no executor has seen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unseen {
+    /// There are none: it has `observe=False`, or is a program of Meson.
+    None,
+    /// There are none if it runs in a container, which has no mounts.
+    UnlessInContainer,
+    Possible,
 }
 
-fn parts(warning: &str) -> Option<(&str, &str)> {
-    warning.strip_prefix("step ")?.split_once(JOINT)
-}
-
-/// Returns the warning to add to those of a run. `None`: it has enough about this step.
-pub(crate) fn next(warnings: &[String], step: &Step, doubt: &str) -> Option<String> {
-    // These are programs of Meson, and read only their inputs.
-    let is_own = step.program() == Program::Install
-        || Batching::of(step).is_some()
-        || step.only_passes_values();
-    let known = Vec::from_iter(warnings.iter().filter_map(|it| parts(it)));
-    let of_step = Vec::from_iter(known.iter().filter(|it| it.0 == step.name));
-    if is_own || of_step.len() >= PER_STEP || of_step.iter().any(|it| it.1 == doubt) {
-        return None;
+impl Unseen {
+    #[must_use]
+    pub fn of(step: &Step) -> Self {
+        let is_own = step.program() == Program::Install
+            || Batching::of(step).is_some()
+            || step.only_passes_values();
+        match &step.kind {
+            _ if is_own || step.options.unobserved => Self::None,
+            // Any other mount is a folder of the project.
+            StepKind::Docker { mounts, .. }
+                if mounts.iter().any(|it| it.0.starts_with(['/', '$'])) =>
+            {
+                Self::Possible
+            }
+            StepKind::Docker { .. } => Self::UnlessInContainer,
+            _ if step.image.is_some() => Self::UnlessInContainer,
+            _ => Self::Possible,
+        }
     }
-    match known.len() < PER_RUN {
-        true => Some(format!("step {}{JOINT}{doubt}", step.name)),
-        false => (!warnings.iter().any(|it| it == MORE)).then(|| MORE.to_owned()),
-    }
-}
 
-/// Returns the warnings with one line for all steps that have the same doubt.
-pub(crate) fn joined(warnings: &[String]) -> Vec<String> {
-    let mut lines: Vec<(Vec<&str>, &str)> = Vec::new();
-    for warning in warnings {
-        let Some((step, doubt)) = parts(warning) else {
-            lines.push((Vec::new(), warning));
-            continue;
+    /// Returns the doubt about the files that a record lacks.
+    #[must_use]
+    pub fn doubt(self, reads: &Reads) -> Option<String> {
+        let reader = match (self, reads.extent) {
+            (Self::None, _) | (_, Extent::Whole) | (Self::UnlessInContainer, Extent::Unknown) => {
+                return None;
+            }
+            // It stands for an attempt without any record.
+            _ if *reads == Reads::unknown() => return None,
+            _ if reads.unseen.is_empty() => "it".to_owned(),
+            _ => format!("its program {}", reads.unseen),
         };
-        match lines.iter_mut().find(|it| it.1 == doubt) {
-            Some((steps, _)) => steps.push(step),
-            None => lines.push((vec![step], doubt)),
-        }
+        Some(format!(
+            "{reader} may have read outside files that Meson has not seen"
+        ))
     }
-    let line = |(steps, text): (Vec<&str>, &str)| match steps[..] {
-        [] => text.to_owned(),
-        [step] => format!("step {step}{JOINT}{text}"),
-        _ => format!("steps {} are reused, but {text}", steps.join(", ")),
-    };
-    lines.into_iter().map(line).collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+/// What the user must decide.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Question {
+    pub problem: String,
+    pub remedy: String,
+}
 
-    use super::*;
-
-    #[test]
-    fn loop_leaves_room_for_other_steps() {
-        let mut warnings = vec!["a seed".to_owned()];
-        let files = (0..100).map(|it| ("fit".to_owned(), format!("file {it}")));
-        let steps = (0..100).map(|it| (format!("s{it}"), "file 0".to_owned()));
-        for (name, doubt) in files.chain(steps) {
-            let step = json!({"name": name, "kind": {"command": {"shell": "true"}}});
-            let step = serde_json::from_value(step).unwrap();
-            warnings.extend(next(&warnings, &step, &doubt));
+impl Question {
+    /// Takes steps with their reasons. `repeat` is the option that runs a step again.
+    pub(crate) fn about<'s>(
+        steps: impl IntoIterator<Item = (&'s String, &'s String)>,
+        repeat: &str,
+    ) -> Option<Self> {
+        let steps = Vec::from_iter(steps);
+        let explained = steps.iter().take(EXPLAINED);
+        let mut reasons =
+            Vec::from_iter(explained.map(|(step, why)| format!("step {step} is in doubt ({why})")));
+        if steps.len() > EXPLAINED {
+            reasons.push(format!("and {} more", steps.len() - EXPLAINED));
         }
-        let lines = joined(&warnings);
-        assert_eq!(lines.len(), PER_STEP + 2);
-        assert!(lines[1].starts_with("steps fit, s0, s1, "), "{lines:?}");
-        assert_eq!(lines[2], "step fit is reused, but file 1");
-        assert_eq!(lines.last().unwrap(), MORE);
+        let reuse = Vec::from_iter(steps.iter().map(|it| format!("--reuse {}", it.0))).join(" ");
+        let again = if steps.len() > 1 {
+            "STEP"
+        } else {
+            steps.first()?.0
+        };
+        Some(Self {
+            problem: reasons.join(", "),
+            remedy: format!(
+                "to keep the earlier work, add `{reuse}`; to do it again, add `{repeat} {again}`"
+            ),
+        })
+    }
+
+    /// Returns it as an error.
+    pub(crate) fn refusing(&self, action: &str) -> String {
+        format!("cannot {action}: {}; {}", self.problem, self.remedy)
     }
 }

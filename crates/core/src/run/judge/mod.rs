@@ -1,8 +1,8 @@
-//! Decides whether earlier work of a step is still right. A repeat can be wrong too, so work that stays in doubt gets a warning.
+//! Decides whether earlier work of a step is still right. A repeat can be wrong too, so the user decides about work in doubt.
 //!
 //! ```text
 //!   key of the step ──────────────┐
-//!   Reads of its attempt ─┐       ├──► Changes ──► judge ──► keep, resume or repeat
+//!   Reads of its attempt ─┐       ├──► Changes ──► judge ──► keep, resume, repeat or ask
 //!   Present ──────────────┴───────┤
 //!   cleanups (`undone`) ──────────┘
 //! ```
@@ -16,14 +16,14 @@
 //! docs/reference/reuse.md has the rules for users.
 
 mod cached;
-pub(super) mod doubts;
+mod doubts;
 mod outside;
 mod own;
 mod present;
 mod site;
 
 pub use self::cached::{Cached, Provenance};
-pub use self::doubts::Doubts;
+pub use self::doubts::{Question, Unseen};
 pub use self::own::OwnChanges;
 pub use self::present::{Change, Files, Present, Subject};
 pub use self::site::{Sight, Sights, Site, Stamp};
@@ -45,8 +45,10 @@ pub struct Changes {
     pub undone: Option<String>,
     /// Whether one of them is on the machine, so that the user has not made it in the workflow.
     pub is_of_machine: bool,
-    /// These repeat nothing.
-    pub doubts: Doubts,
+    /// Why Meson may have missed a change. A retry continues its own run, and so ignores this.
+    pub doubt: Option<String>,
+    /// A change after which both keeping and repeating the work can be wrong.
+    pub conflict: Option<String>,
 }
 
 impl Changes {
@@ -62,7 +64,8 @@ impl Changes {
         self.shape.extend(other.shape);
         self.undone = self.undone.take().or(other.undone);
         self.is_of_machine |= other.is_of_machine;
-        self.doubts.extend(other.doubts);
+        self.doubt = self.doubt.take().or(other.doubt);
+        self.conflict = self.conflict.take().or(other.conflict);
     }
 
     /// Adds to the reason for a repeat how to avoid it, if the user may not have meant to cause it.
@@ -102,28 +105,32 @@ pub enum Wish {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    Keep(Doubts),
-    Resume(Doubts),
+    Keep,
+    Resume,
     /// With the reason.
     Repeat(String),
+    /// The user must decide, for this reason. A cached step has no effects, so it runs again instead.
+    Ask(String),
 }
 
 #[must_use]
 pub fn judge(work: Work, changes: &Changes, wish: Wish) -> Verdict {
+    let question = changes.conflict.clone().or(changes.doubt.clone());
     match (work, wish) {
         (_, Wish::Repeat) => Verdict::Repeat(ASKED.to_owned()),
-        (Work::Result, Wish::Reuse) => Verdict::Keep(Doubts::new()),
+        (Work::Result, Wish::Reuse) => Verdict::Keep,
         (Work::Result, _) => match (changes.alter_work(), &changes.undone) {
             (true, Some(why)) => Verdict::Repeat(format!("{}, and {why}", changes.reason())),
             (true, None) => Verdict::Repeat(changes.reason()),
             (false, Some(why)) => Verdict::Repeat(why.clone()),
-            (false, None) => Verdict::Keep(changes.doubts.clone()),
+            (false, None) => question.map_or(Verdict::Keep, Verdict::Ask),
         },
         (Work::Checkpoint, _) if !changes.shape.is_empty() => Verdict::Repeat(changes.reason()),
         (Work::Checkpoint, Wish::None) if !changes.inputs.is_empty() => Verdict::Repeat(format!(
             "{}; to continue from its checkpoint anyway, use --keep-checkpoints or keep_checkpoints=True",
             Reuse::reason(changes.inputs.clone())
         )),
-        (Work::Checkpoint, _) => Verdict::Resume(changes.doubts.clone()),
+        (Work::Checkpoint, Wish::None) => question.map_or(Verdict::Resume, Verdict::Ask),
+        (Work::Checkpoint, _) => Verdict::Resume,
     }
 }

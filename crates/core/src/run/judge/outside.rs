@@ -4,7 +4,7 @@ use super::own::{Author, OwnChanges};
 use super::site::{Sight, Sights, Stamp};
 use super::{Changes, Work};
 use crate::run::name_key::{NameKey, code_ending, shown};
-use crate::run::reads::{Extent, Reads};
+use crate::run::reads::Reads;
 
 pub(super) struct Outside<'a> {
     pub(super) sights: Option<&'a Sights>,
@@ -39,12 +39,10 @@ impl Outside<'_> {
         found.undone = reads.written.iter().find_map(|it| self.undone(it));
         found.is_of_machine = found.alter_work();
         let mut touched = reads.touched.iter().filter(|_| work == Work::Result);
-        let lost = touched.find(|it| self.remover(it).is_some_and(|it| it != Author::Run));
-        found.doubts.extend(lost.map(|it| {
-            let name = file_name(it);
-            format!("the written {name} is gone, or on another agent; to write it again, {REPEAT}")
-        }));
-        found.doubts.extend(self.unchecked(reads));
+        let lost = touched.find(|it| self.remover(it) == Some(Author::Other));
+        let lost = lost.map(|it| format!("it has written to {}, which is gone", shown(it)));
+        found.conflict = found.conflict.or(lost);
+        found.doubt = found.doubt.or(self.unchecked(reads));
         changes.add(found);
     }
 
@@ -62,15 +60,14 @@ impl Outside<'_> {
         match own.author(path, now, self.key) {
             Author::Run => {}
             _ if work == Work::Checkpoint => add_file(found, path),
-            Author::Unclear if !exists => found.doubts.push(format!(
-                "{name} is gone; unless a program of the run has deleted it, {REPEAT}"
-            )),
-            Author::Unclear => found.doubts.push(format!(
-                "{name} has changed, probably by a step of its run; if not, {REPEAT}"
-            )),
-            Author::Other if exists && writes() => found.doubts.push(format!(
-                "{name} has changed; the step also writes it, so a repeat could double its effects; to accept that, {REPEAT}"
-            )),
+            Author::Unclear => {
+                found.doubt = Some(format!("{name} has changed, perhaps by a step of its run"));
+            }
+            Author::Other if exists && writes() => {
+                found.conflict = Some(format!(
+                    "{name} has changed, but the step also writes it, so a repeat could double its effects"
+                ));
+            }
             Author::Other => add_file(found, path),
         }
     }
@@ -121,24 +118,6 @@ impl Outside<'_> {
     }
 }
 
-pub(super) const REPEAT: &str = "use `run --repeat STEP` or `retry --from STEP`";
-
-/// Returns the doubt about the files that a record lacks.
-pub(super) fn unrecorded(reads: &Reads) -> Option<String> {
-    let text = match reads.extent {
-        Extent::Whole => return None,
-        Extent::Unknown if reads.shell.is_empty() => {
-            "outside files and packages were not checked, because the executor has not recorded them; to run all steps again, use --force"
-        }
-        // The local coordinator of release 0.5 has them, and marks other programs in this way.
-        Extent::Unknown if !reads.removed.names("") => return None,
-        Extent::Unknown | Extent::Partial => {
-            "outside files that Meson cannot observe were not checked, like those of programs and native libraries"
-        }
-    };
-    Some(text.to_owned())
-}
-
 fn name_of(entry: &str, reads: &Reads) -> String {
     match reads.packages.contains_key(entry) {
         true => format!("package {}", package_of(&shown(entry))),
@@ -186,7 +165,8 @@ mod tests {
             };
             let mut changes = Changes::default();
             outside.add(reads, Work::Result, &mut changes);
-            (changes.alter_work(), changes.doubts.len())
+            let asks = changes.doubt.iter().chain(&changes.conflict);
+            (changes.alter_work(), asks.count())
         };
         let found = |at: Option<u64>| {
             let (text, changed_at) = ("2".to_owned(), at.map(Timestamp));

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::outside::{Outside, REPEAT, add_file, unrecorded};
+use super::doubts::Unseen;
+use super::outside::{Outside, add_file};
 use super::own::OwnChanges;
 use super::site::{Sights, Site};
 use super::{Changes, Verdict, Wish, Work, judge};
@@ -56,14 +57,15 @@ pub struct Present {
     /// Those of the run that has done the work. `None`: the work is in the cache.
     pub own: Option<Arc<OwnChanges>>,
     pub key: Option<NameKey>,
+    /// For a cached step: the keyed digests of its secrets, by their names.
+    pub secrets: BTreeMap<String, String>,
 }
 
 /// The step whose record is compared.
 pub struct Subject<'a> {
     pub work: Work,
     pub site: &'a Site,
-    /// Whether its attempt has a record.
-    pub is_observed: bool,
+    pub unseen: Unseen,
     /// Says whether the key covers a file, like the statements that a function can reach. `None`: no analysis has found its modules.
     pub is_analyzed: Option<&'a dyn Fn(&str) -> bool>,
 }
@@ -77,10 +79,7 @@ impl Present {
         changes.add(self.changed_variables(reads));
         self.outside(subject.site)
             .add(reads, subject.work, &mut changes);
-        // An attempt of release 0.4 has no record at all.
-        if subject.work == Work::Result && subject.is_observed {
-            changes.doubts.extend(unrecorded(reads));
-        }
+        changes.doubt = subject.unseen.doubt(reads).or(changes.doubt);
         changes
     }
 
@@ -96,11 +95,11 @@ impl Present {
         self.outside(site).add(&reads, Work::Result, &mut changes);
         match judge(Work::Result, &changes, Wish::None) {
             Verdict::Repeat(why) => Verdict::Repeat(changes.with_remedy(why, step)),
-            kept => kept,
+            other => other,
         }
     }
 
-    /// Turns the loss of a created file into a doubt, or into nothing, if the run may have deleted it.
+    /// Ignores the loss of a created file if the run may have deleted it.
     pub(crate) fn excuse_removals(&self, site: &Site, reads: &mut Reads) {
         self.outside(site).excuse_removals(reads);
     }
@@ -155,26 +154,20 @@ impl Present {
             changes.code.push("the environment".to_owned());
         }
         let list = reads.variables.iter().map(String::as_str);
-        let (search, mut added) = (Search::new(self.key.as_ref(), list), Vec::new());
+        let search = Search::new(self.key.as_ref(), list);
         for (name, change) in differing.into_iter().flatten() {
             let is_read = search.finds(name, |it| reads.variables.contains(it));
             let is_certain = is_read || reads.variables.contains(Reads::ALL);
             let text = format!("environment variable {name}");
             match name.as_str() {
                 _ if !is_certain && !reads.variables.contains(Reads::LISTED) => {}
-                _ if !is_certain && *change == Change::Added => added.push(name.as_str()),
+                _ if !is_certain && *change == Change::Added => {}
                 Reads::INTERPRETER => changes.code.push(format!("the interpreter {name}")),
                 "PATH" | "PYTHONPATH" => changes.code.push(text),
                 _ if is_read => changes.inputs.push(text),
                 // A step that may read any variable must not lose its checkpoint in another terminal.
                 _ => changes.code.push(text),
             }
-        }
-        if !added.is_empty() {
-            changes.doubts.push(format!(
-                "a listing of the environment did not have {}; if that matters, {REPEAT}",
-                added.join(", ")
-            ));
         }
         changes.is_of_machine = changes.alter_work();
         changes
@@ -189,7 +182,7 @@ mod tests {
         let subject = Subject {
             work: Work::Result,
             site: &Site::default(),
-            is_observed: false,
+            unseen: Unseen::None,
             is_analyzed: None,
         };
         present.changes(reads, &subject)
@@ -212,8 +205,7 @@ mod tests {
                 ..Present::default()
             };
             let changes = compared(&present, &reads);
-            let found = (changes.alter_work(), changes.doubts.is_empty());
-            assert_eq!(found, (repeats, repeats), "{read} {change:?}");
+            assert_eq!(changes.alter_work(), repeats, "{read} {change:?}");
         }
     }
 

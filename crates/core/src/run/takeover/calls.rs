@@ -1,6 +1,6 @@
 //! What the journal of an earlier dynamic run shows about its calls: their order, and which ones have cleaned up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{Instance, NodeId};
 use crate::run::journal::{CallId, Entry};
@@ -14,7 +14,9 @@ use crate::run::undone;
 pub(crate) struct Calls {
     spans: BTreeMap<CallId, Span>,
     /// See [`undone::calls`].
-    undone: BTreeMap<CallId, CallId>,
+    undone: BTreeMap<CallId, undone::Cleanup>,
+    /// The calls in `except`, `finally` or the end of a `with`.
+    in_handlers: BTreeSet<CallId>,
     /// The finished calls with effects that the new run has not made, by their end. Each has its position and its step.
     missing: BTreeMap<usize, (u32, NodeId)>,
 }
@@ -54,6 +56,9 @@ impl Calls {
                         end: None,
                     };
                     calls.spans.insert(call.id, span);
+                    calls
+                        .in_handlers
+                        .extend(call.is_in_handler.then_some(call.id));
                 }
                 Entry::Ended { id, .. } => {
                     calls
@@ -106,14 +111,21 @@ impl Calls {
     /// Returns why a cleanup repeats a call.
     pub(crate) fn undone(&self, plan: &Plan, at: &Instance) -> Option<String> {
         let (id, cleanup) = self.undone.get_key_value(&call_of(plan, at)?)?;
-        let nodes = plan.subtree(*plan.callees().get(cleanup.0 as usize)?);
+        let nodes = plan.subtree(*plan.callees().get(cleanup.id.0 as usize)?);
         let name = &nodes.into_iter().find_map(|it| plan.step(it))?.name;
-        Some(match id == cleanup {
+        Some(match *id == cleanup.id {
             true => "it is called in `except`, `finally` or the end of a `with`".to_owned(),
             false => format!(
                 "the cleanup {name} may have undone its work (if {name} undoes nothing, give it `undoes=False`)"
             ),
         })
+    }
+
+    /// Does the same if it is unknown what that cleanup has released. A cleanup itself always runs again.
+    pub(crate) fn unclear(&self, plan: &Plan, at: &Instance) -> Option<String> {
+        let (id, cleanup) = self.undone.get_key_value(&call_of(plan, at)?)?;
+        let is_clear = cleanup.has_source || *id == cleanup.id || self.in_handlers.contains(id);
+        self.undone(plan, at).filter(|_| !is_clear)
     }
 
     /// Returns true for a call that an earlier retry has replaced.

@@ -15,7 +15,7 @@ use crate::expression::typed;
 use crate::ids::{Instance, NodeId, TaskId};
 use crate::run::input::Taken;
 use crate::run::judge::{
-    ASKED, Changes, Doubts, OwnChanges, Present, Site, Subject, Verdict, Wish, Work, judge,
+    ASKED, Changes, OwnChanges, Present, Site, Subject, Unseen, Verdict, Wish, Work, judge,
 };
 use crate::run::key::RecordKey;
 use crate::run::launch::Resolver;
@@ -59,7 +59,8 @@ pub struct Found {
     pub called: Option<(String, Option<String>)>,
     /// Whether the user has asked to reuse it in any case.
     pub is_wished: bool,
-    pub doubts: Doubts,
+    /// Why the user must decide whether the step gets [`Self::taken`].
+    pub doubt: Option<String>,
     /// See [`Present::own`].
     pub own: Option<Arc<OwnChanges>>,
 }
@@ -72,8 +73,8 @@ fn is_stopped_trial(record: &StepRecord) -> bool {
     record.state == StepState::Skipped && record.training.as_ref().is_some_and(|it| it.is_paused)
 }
 
-fn refused(why: impl Into<String>) -> (Taken, Doubts) {
-    (Taken::not(why), Doubts::new())
+fn refused(why: impl Into<String>) -> (Taken, Option<String>) {
+    (Taken::not(why), None)
 }
 
 impl Earlier {
@@ -214,7 +215,7 @@ impl Earlier {
             self.effects.added.insert(new.at.clone());
         }
         let (mut called, fits) = (None, changes.shape.is_empty());
-        let (mut taken, doubts) = match (&old.plan.step(at.node)?.kind, &step.kind) {
+        let (mut taken, doubt) = match (&old.plan.step(at.node)?.kind, &step.kind) {
             (StepKind::Workflow { .. }, _) if wish == Wish::Repeat => refused(ASKED),
             (StepKind::Workflow { definition, .. }, StepKind::Workflow { .. }) => {
                 called = Some((definition.name.clone(), earlier));
@@ -259,7 +260,7 @@ impl Earlier {
             retries: state.generation(),
             called,
             is_wished: wish == Wish::Reuse,
-            doubts,
+            doubt,
             own: self.present.own.clone(),
         })
     }
@@ -341,7 +342,7 @@ impl Earlier {
             let subject = Subject {
                 work,
                 site: &Site::of(old.plan, old.plan.step(old.at.node)?, &self.header.owner),
-                is_observed,
+                unseen: Unseen::of(step),
                 is_analyzed,
             };
             changes.add(self.present.changes(reads, &subject));
@@ -356,13 +357,17 @@ impl Earlier {
         record: &StepRecord,
         mut changes: Changes,
         wish: Wish,
-    ) -> (Taken, Doubts) {
+    ) -> (Taken, Option<String>) {
         let mut sides = [old, new].into_iter();
         let cleanup = sides.find_map(|it| released(it.plan, it.at.node));
         let cleanup = cleanup.or_else(|| self.effects.calls.undone(old.plan, old.at));
         changes.undone = cleanup.or(changes.undone);
-        let doubts = match judge(Work::Result, &changes, wish) {
-            Verdict::Keep(doubts) | Verdict::Resume(doubts) => doubts,
+        let is_cached = |it: &Side<'_>| it.plan.step(it.at.node).is_some_and(Step::has_own_key);
+        let is_cached = [old, new].iter().any(is_cached);
+        let doubt = match judge(Work::Result, &changes, wish) {
+            Verdict::Keep | Verdict::Resume => None,
+            Verdict::Ask(why) if is_cached => return refused(why),
+            Verdict::Ask(why) => Some(why),
             Verdict::Repeat(mut why) => {
                 if (record.training.as_ref()).is_some_and(|it| it.checkpoints > 0) {
                     why.push_str(", and a step keeps no checkpoint after its success");
@@ -371,8 +376,7 @@ impl Earlier {
                 return refused(changes.with_remedy(why, name));
             }
         };
-        let is_cached = |it: &Side<'_>| it.plan.step(it.at.node).is_some_and(Step::has_own_key);
-        if wish != Wish::Reuse && !self.replaces_cache && [old, new].iter().any(is_cached) {
+        if wish != Wish::Reuse && !self.replaces_cache && is_cached {
             return refused("the cache does not have its result");
         }
         let taken = Taken {
@@ -382,7 +386,7 @@ impl Earlier {
             reads: None,
             files: None,
         };
-        (taken, doubts)
+        (taken, doubt)
     }
 
     fn outputs(&self, at: &Instance) -> BTreeMap<String, Value> {
@@ -411,7 +415,7 @@ impl Earlier {
         record: &StepRecord,
         as_result: Verdict,
         as_checkpoint: Verdict,
-    ) -> (Taken, Doubts) {
+    ) -> (Taken, Option<String>) {
         let (run, is_stopped) = (self.header.id.to_string(), is_stopped_trial(record));
         let mut training = record.training.clone().unwrap_or_default();
         let has_ended = old
@@ -422,23 +426,28 @@ impl Earlier {
         let is_over = is_stopped && (has_ended || has_diverged || training.folders.is_empty());
         let has_none =
             training.folders.is_empty() || (training.is_paused && training.score.is_none());
-        let (reuse, doubts) = match (as_result, as_checkpoint) {
-            (Verdict::Keep(doubts), _) if is_stopped => (Reuse::From(run), doubts),
+        let (reuse, doubt) = match (as_result, as_checkpoint) {
+            (Verdict::Keep, _) if is_stopped => (Reuse::From(run), None),
+            (Verdict::Ask(why), _) if is_stopped => (Reuse::From(run), Some(why)),
             (Verdict::Repeat(why), _) if is_over => return refused(why),
             _ if has_none => {
                 return refused(format!("it has no result and no checkpoint in run {run}"));
             }
             (_, Verdict::Repeat(why)) => return refused(why),
-            (_, Verdict::Keep(doubts) | Verdict::Resume(doubts)) => {
+            (_, verdict) => {
                 training.next.clear();
                 let number = training.checkpoints;
-                (Reuse::Checkpoint { run, number }, doubts)
+                let doubt = match verdict {
+                    Verdict::Ask(why) => Some(why),
+                    _ => None,
+                };
+                (Reuse::Checkpoint { run, number }, doubt)
             }
         };
         let taken = Taken {
             training: Some(training),
             ..reuse.into()
         };
-        (taken, doubts)
+        (taken, doubt)
     }
 }

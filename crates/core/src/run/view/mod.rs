@@ -74,7 +74,7 @@ pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
         finished_at: status.finished_at.map(|at| at.to_rfc3339()),
         error: status.error.clone(),
         failed_because_of: (status.state == RunState::Failed).then(|| failures::of_run(&state)),
-        warnings: crate::run::judge::doubts::joined(&journal(records).warnings),
+        warnings: journal(records).warnings,
         cancelling: status.cancelling.is_some() && status.finished_at.is_none(),
         retries: status.generation,
         version: header.version,

@@ -13,7 +13,7 @@ use futures::future::join_all;
 use meson_backoff::Backoff;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::Instance;
-use meson_core::run::judge::{Cached, Doubts, Files, Present, Verdict};
+use meson_core::run::judge::{Cached, Files, Present, Verdict};
 use meson_core::run::{Input, Outcome, Questions, ResolvedArtifact, ResultKey, Reuse};
 use tokio::sync::{Mutex, Semaphore};
 use tracing::warn;
@@ -26,10 +26,10 @@ use crate::catalog::artifacts::PutArtifact;
 use crate::catalog::copies::files_in;
 use crate::catalog::groups::stands_alone;
 use crate::catalog::outbox;
-use crate::catalog::present;
 use crate::catalog::results::{
     FindResult, Finding, Outputs, PutResult, Recipient, Results, StepResult,
 };
+use crate::catalog::{present, secrets};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::ArtifactEntry;
@@ -91,6 +91,8 @@ async fn judge(
         lookout.expect_run(run, results.owner.clone()).await;
     }
     present.sights = lookout.look(questions.paths, Purpose::Cache).await;
+    present.secrets =
+        secrets::digests(&results.leader.node, &cached.site.owner, &cached.secrets).await;
     let none = Outputs::new();
     cached.judge(
         found.outputs.as_ref().unwrap_or(&none),
@@ -225,7 +227,7 @@ impl RunActor {
         let (bundle, lookout) = (self.run.header().bundle.clone(), Rc::clone(&self.lookout));
         let found = async move {
             let (Some(key), Some(recipient), false) = (key, recipient, force) else {
-                return (None, None, None, Doubts::new());
+                return (None, None, None);
             };
             let found = retry(FindResult::ACTION, || {
                 Box::pin(results.find(&key, &artifacts))
@@ -233,16 +235,15 @@ impl RunActor {
             .await;
             let miss = |why: String| {
                 let reuse = found.reuse.as_ref().map(|_| Reuse::Not(why));
-                (None, reuse, None, Doubts::new())
+                (None, reuse, None)
             };
-            let mut doubts = Doubts::new();
             if let Some(cached) = cached.filter(|_| found.outputs.is_some()) {
                 let old = found.provenance.as_ref().and_then(|it| it.bundle.clone());
                 let files = compared.files(&results.leader.node, old, bundle.as_deref());
                 let files = files.await;
-                match Box::pin(judge(&results, &cached, &found, files, &lookout, &checks)).await {
-                    Verdict::Repeat(why) => return miss(why),
-                    Verdict::Keep(found) | Verdict::Resume(found) => doubts = found,
+                let verdict = Box::pin(judge(&results, &cached, &found, files, &lookout, &checks));
+                if let Verdict::Repeat(why) = verdict.await {
+                    return miss(why);
                 }
             }
             let files = found.outputs.as_ref().map(files_in).unwrap_or_default();
@@ -262,14 +263,13 @@ impl RunActor {
                 retry(PutResult::ACTION, || results.put(copy.clone())).await;
             }
             let reads = found.provenance.map(|it| Box::new(it.reads));
-            (found.outputs, found.reuse, reads, doubts)
+            (found.outputs, found.reuse, reads)
         };
         ctx.spawn(found.into_actor(self).map(move |found, actor, ctx| {
-            let (found, reuse, reads, doubts) = found;
+            let (found, reuse, reads) = found;
             if found.is_none() && actor.run.takes_over(&instance) {
                 return actor.take_over(instance, reuse, ctx);
             }
-            actor.warn(&instance, doubts);
             let input = Input::ArtifactsLookedUp {
                 instance,
                 found,

@@ -21,7 +21,7 @@ use super::check::Checker;
 use crate::actors::messages::CHECK_OF_REQUEST;
 use crate::runs::earlier::OpenEarlier;
 
-/// A step waits this long for a check. Then its work is reused with a warning.
+/// A step waits this long for a check. Then its work is in doubt.
 const CHECK_OF_STEP: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use actix::prelude::*;
 use meson_core::definition::StepKind;
 use meson_core::ids::{Instance, RunId};
 use meson_core::residency::Residency;
-use meson_core::run::judge::{Doubts, Present, Site, Verdict};
+use meson_core::run::judge::{Present, Site, Verdict};
 use meson_core::run::takeover::{Found, Takeover};
 use meson_core::run::{Input, Origin, Questions, Reuse, Taken};
 use tokio::sync::Semaphore;
@@ -98,39 +98,40 @@ impl RunActor {
         let site = self.run.site(&instance).unwrap_or_default();
         let taken = async move {
             let _slot = transfer.slots.acquire().await;
-            let doubts = match Box::pin(transfer.judge_again(&found, &site)).await {
-                Verdict::Repeat(why) => return (Taken::not(why), None),
-                Verdict::Keep(more) | Verdict::Resume(more) => {
-                    [found.doubts.clone(), more].concat()
-                }
+            let verdict = match found.doubt.clone() {
+                Some(why) => Verdict::Ask(why),
+                None => Box::pin(transfer.judge_again(&found, &site)).await,
             };
+            if matches!(verdict, Verdict::Repeat(_) | Verdict::Ask(_)) {
+                return Err(verdict);
+            }
             let taken =
                 patiently(|| transfer.bring(&found, &at, called.clone(), recipient.as_ref())).await;
-            let taken = taken.unwrap_or_else(|error| Taken::not(error.to_string()));
-            (taken, Some(doubts))
+            Ok(taken.unwrap_or_else(|error| Taken::not(error.to_string())))
         };
         ctx.spawn(
             taken
                 .into_actor(self)
-                .map(move |(taken, doubts), actor, ctx| {
-                    match (doubts, &mut actor.source) {
-                        (None, Source::Loaded(takeover, _)) => takeover.note_changed(&instance),
-                        (Some(doubts), _) if !matches!(taken.reuse, Reuse::Not(_)) => {
-                            actor.warn(&instance, doubts);
-                        }
-                        _ => {}
-                    }
-                    actor.give(instance, taken, ctx);
+                .map(move |taken, actor, ctx| match taken {
+                    Ok(taken) => actor.give(instance, taken, ctx),
+                    Err(verdict) => actor.withhold(instance, verdict, ctx),
                 }),
         );
     }
 
-    /// Must be called before a step gets earlier work.
-    pub(super) fn warn(&mut self, instance: &Instance, doubts: Doubts) {
-        if !doubts.is_empty() {
-            let instance = instance.clone();
-            self.inbox
-                .push_internal(Input::Doubted { instance, doubts });
+    /// Lets a step run again, or fail with a question.
+    fn withhold(&mut self, instance: Instance, verdict: Verdict, ctx: &mut Context<Self>) {
+        if let Source::Loaded(takeover, _) = &mut self.source {
+            takeover.note_changed(&instance);
+        }
+        match verdict {
+            Verdict::Repeat(why) => self.give(instance, Taken::not(why), ctx),
+            Verdict::Ask(reason) => {
+                self.inbox
+                    .push_internal(Input::Doubted { instance, reason });
+                self.process_inbox(ctx);
+            }
+            Verdict::Keep | Verdict::Resume => {}
         }
     }
 
@@ -158,7 +159,7 @@ impl RunActor {
         let loaded = async move {
             let load = || async {
                 let (mut all, mut curves) = (open.clone().load(&node).await?, Curves::default());
-                let Questions { shells, paths } = present::questions(&all);
+                let Questions { shells, paths, .. } = present::questions(&all);
                 let sights = lookout.look(paths, Purpose::Takeover).await;
                 present::add_to(&node, &mut all, &run, bundle.as_deref(), shells, sights).await?;
                 if let Some(stores) = &node.options().stores {
@@ -206,7 +207,7 @@ impl Transfer {
         let is_judged = found.taken.outputs.is_some() && !found.is_wished;
         let reads = found.taken.reads.as_deref();
         let Some(reads) = reads.filter(|it| is_judged && !it.outside.is_empty()) else {
-            return Verdict::Keep(Doubts::new());
+            return Verdict::Keep;
         };
         let paths = [(site.clone(), reads.outside.keys().cloned().collect())].into();
         let present = Present {

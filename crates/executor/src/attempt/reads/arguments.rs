@@ -1,4 +1,4 @@
-//! Counts a file that an argument of a step names as read, unless the step writes it. That covers most native readers.
+//! Counts a file that an argument of a step names as read, unless the step writes it. That covers most programs that are not observed.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,6 @@ use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::stamps;
 use serde_json::Value;
 
-/// These differ between the machines of a cluster. `observer.py` ignores them too.
-const SYSTEM: &str = "/proc/ /sys/ /dev/ /etc/ /lib/ /lib64/ /bin/ /usr/lib /usr/share/ /usr/bin/";
 /// `PATH_MAX` of Linux.
 const MAX_PATH: usize = 4_096;
 
@@ -64,7 +62,7 @@ impl Named {
             is_path
                 && !path.ends_with(['/', '*'])
                 && !path.contains(['\0', '\n'])
-                && !SYSTEM.split(' ').any(|it| path.starts_with(it))
+                && !meson_observer::entry::is_of_system(path.as_bytes())
                 && !own.iter().any(|it| Path::new(path).starts_with(it))
         };
         let texts = texts_of(spec).into_iter();

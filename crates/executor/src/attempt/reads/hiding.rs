@@ -138,7 +138,12 @@ mod tests {
         let hidden = |has_secrets| {
             let setting = Setting {
                 is_python: true,
-                is_partial: false,
+                is_gang: false,
+                is_resumed: false,
+                has_old_files: false,
+                is_real_folder: false,
+                work: Vec::new(),
+                original: None,
                 is_in_place: false,
                 started_at: Timestamp(0),
                 shell: None,

@@ -5,7 +5,7 @@
 //! It sees only the task folder and the folders that the pool allows ([`super::mounts`]).
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bollard::models::{
     ContainerCreateBody, DeviceRequest, HostConfig, HostConfigLogConfig, ImageInspect, Mount,
@@ -66,6 +66,8 @@ pub struct Container {
     pub user: ContainerUser,
     /// The UUIDs of its GPUs. Without them, Docker takes the first GPUs of the machine.
     pub gpus: Vec<String>,
+    /// The log for its observer. Only Python is known to accept that, because the program is in the image.
+    pub log: Option<PathBuf>,
     network: Option<String>,
     args: Vec<String>,
     entrypoint: Option<Vec<String>>,
@@ -145,6 +147,7 @@ impl Container {
             name: format!("meson-{}", spec.task),
             image: image.clone(),
             gpus: Vec::new(),
+            log: None,
             network: settings
                 .gang_network
                 .clone()
@@ -219,6 +222,12 @@ impl Container {
             env.entry(models::VARIABLE.to_owned())
                 .or_insert_with(|| models::IN_CONTAINER.to_owned());
         }
+        if let Some(log) = &self.log {
+            let own = env.get(meson_observer::PRELOAD).cloned();
+            let own = own.as_deref().or(variable(image, meson_observer::PRELOAD));
+            let library = format!("{}/{}", library::IN_CONTAINER, library::OBSERVER);
+            env.extend(crate::process::observer::variables(&library, log, own));
+        }
         let env = env.iter().map(|(name, value)| (name, value.as_str()));
         let secrets = self.secrets.iter();
         let env = env.chain(secrets.map(|(name, value)| (name, value.expose())));
@@ -286,6 +295,7 @@ mod tests {
             name: "meson-t".to_owned(),
             image: "i".to_owned(),
             gpus: Vec::new(),
+            log: None,
             network: None,
             args: Vec::new(),
             entrypoint: None,

@@ -170,11 +170,6 @@ impl Files {
         for file in [self.layout.values(), self.layout.output()] {
             let _ = remove(&file);
         }
-        if self.keeps != Keeps::Process {
-            let _ = fs::remove_file(self.layout.reads());
-        }
-        // Python only appends. A warm process has its file already.
-        let _ = File::create_new(self.layout.reads());
         File::create_new(self.layout.output()).map(drop)
     }
 

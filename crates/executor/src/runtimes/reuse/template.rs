@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,6 +27,7 @@ use super::idle::{self, IdleProcesses};
 use super::listing::remove;
 use super::{Key, PYTHON_VERSION, Python, Reservation, Reuse, START, split_variables};
 use crate::attempt::layout::Layout;
+use crate::attempt::reads::Log;
 use crate::mutex::lock;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimiter;
@@ -69,6 +70,9 @@ struct Template {
     server: Server,
     /// What it has written to stdout and stderr.
     printed: [Vec<u8>; 2],
+    log: Log,
+    /// The entries of its imports. Each attempt begins with them.
+    observed: Vec<u8>,
     /// Its folder, with an empty working directory.
     root: PathBuf,
 }
@@ -147,7 +151,7 @@ impl Reuse {
     /// Returns whether [`Self::fork`] is worth a try. A further attempt starts cold, in case the fork was the cause.
     pub fn may_fork(&self, payload: &TaskPayload) -> bool {
         let spec = &payload.spec;
-        // A template is observed, and a process cannot remove an audit hook.
+        // A template is observed, and a process cannot remove a library.
         let is_cold = spec.options.cold || spec.options.unobserved || self.keep.is_zero();
         // A paused trial has not failed.
         let is_first = spec.task.attempt.0 <= 1 || spec.resumes_trial;
@@ -290,12 +294,14 @@ impl Request<'_> {
         if let Some(version) = self.python_version() {
             fs::write(layout.work().join(PYTHON_VERSION), version)?;
         }
+        let log = Log::create(&layout.reads())?;
         let mut program = Program {
             argv: ["python3", "-m", "meson._agent.forks"]
                 .map(str::to_owned)
                 .into(),
             directory: layout.work(),
             read_only: Vec::new(),
+            log: self.program.log.as_ref().map(|_| layout.reads()),
             ..self.program.clone()
         };
         let own = split_variables(self.program).0;
@@ -312,6 +318,8 @@ impl Request<'_> {
         Ok(Template {
             server,
             printed: Default::default(),
+            log,
+            observed: Vec::new(),
             root: layout.root().to_owned(),
         })
     }
@@ -343,7 +351,10 @@ impl Request<'_> {
                 "pid": template.server.process.pid(),
             }});
             match template.ask(&request).await? {
-                Answer::Ready => Ok(Ok(template)),
+                Answer::Ready if template.log.is_complete() => {
+                    template.observed = template.log.take()?;
+                    Ok(Ok(template))
+                }
                 Answer::Refused { index, reason } if index < imports.len() => {
                     self.log(&reason);
                     Ok(Err(Some(index)))
@@ -392,6 +403,12 @@ impl Request<'_> {
         let mut files = vec![to_end.as_fd(), to_out.as_fd(), to_err.as_fd()];
         files.extend(cgroup.as_ref().map(AsFd::as_fd));
         files.extend(self.socket);
+        if let Some(log) = &program.log {
+            fs::File::options()
+                .append(true)
+                .open(log)?
+                .write_all(&template.observed)?;
+        }
         // Warnings about earlier forks must not fill the pipes.
         template.server.output.drain(|_, _| {});
         let channel = &mut template.server.channel;

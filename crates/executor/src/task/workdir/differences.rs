@@ -1,189 +1,486 @@
-//! Says how the copy of the project has differed from the real folder for a script.
+//! Finds out whether the copy of the project has differed from the real folder for a script.
 //!
-//! A program may try a password as a path. So a warning names only paths that exist, or that the client has listed as unsent.
+//! A program may try a password as a path. So a message names only paths that exist, or that the client has listed as unsent.
+//! All functions block the thread.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs;
-use std::io::Read;
+use std::io::{BufReader, Read};
+use std::mem::take;
 use std::path::{Path, PathBuf};
 
+use meson_observer::entry::{self as kind, OWN_NAMES};
 use meson_protocol::files::open_file;
+use serde::Deserialize;
 
+use super::placing::{create_folder, is_inside};
+use super::settings::Settings;
 use super::written::{Files, Kind};
-use crate::attempt::layout::{EXCEPTION, FUNCTION_TIME, Layout, SOCKET, WARNING};
-use crate::attempt::reads::Misses;
+use crate::attempt::layout::Layout;
+use crate::attempt::reads::{Entry, below};
 
-/// The file in a bundle with the paths that it lacks, each with a zero byte. One that ends with `/` stands for all below it.
-/// The absolute one is the real folder.
-const UNSENT: &str = ".meson-unsent";
+/// The file in a bundle with an [`Unsent`].
+const LIST: &str = ".meson-unsent.json";
 const MAX_LIST_BYTES: u64 = 4 << 20;
 const NAMED: usize = 5;
-const IN_PLACE: &str = "add --in-place to a command, or in_place=True to a Script";
+/// The limit for the paths that it remembers, of each kind.
+const MAX_PATHS: usize = 10_000;
+/// The name of the files that were written outside of the copy, among the kept ones.
+const OUTSIDE: &str = "meson-outside";
 
-/// The surroundings of the copy before the script starts.
-#[derive(Debug, Default)]
-pub(super) struct Surroundings {
-    unsent: BTreeSet<String>,
-    real_folder: Option<PathBuf>,
-    /// The names in the folder above the copy.
-    above: BTreeSet<OsString>,
+/// `sdk/python/src/meson/_shipping/unsent.py` writes it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Unsent {
+    /// The real folder. Empty: unknown.
+    folder: String,
+    /// Whether the user has asked for a copy without the ignored files.
+    is_declared: bool,
+    /// A path that ends with `/` stands for all below it, and one with `/.` is an empty folder.
+    paths: BTreeSet<String>,
+    /// The paths that a working command will probably need too.
+    inputs: BTreeSet<String>,
+    /// Whether the script is that of `mesonctl run -- COMMAND`.
+    is_command: bool,
+    /// The path of the folder in its repository.
+    below_top: String,
 }
 
-fn names_in(folder: &Path) -> BTreeSet<OsString> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.map(|it| it.file_name()).collect()
+#[derive(Debug)]
+pub(super) struct Differences {
+    unsent: Unsent,
+    /// The program with its arguments, and the paths in `data`.
+    words: Vec<String>,
+    data: Vec<String>,
+    /// The task folder as the script sees it, with and without links.
+    roots: [String; 2],
+    /// The sent files.
+    had: BTreeSet<String>,
+    /// The following paths start at the working directory.
+    climbed: BTreeSet<String>,
+    lacked: BTreeSet<String>,
+    /// They count unless the script deletes them next.
+    listed: BTreeSet<String>,
+    /// Missed paths in a folder whose content is unknown. They count unless the script creates them.
+    unclear: BTreeSet<String>,
+    /// The unsent files to which it has appended. Only a read misses their old content.
+    appended: BTreeSet<String>,
+    /// What it has written by the absolute path of the real folder, and so does not find in the copy.
+    in_real_folder: BTreeSet<String>,
+    /// The files that it has written beside its copy, each with its name for the user.
+    outside: BTreeSet<(String, PathBuf)>,
+    has_missed_other_copy: bool,
+    has_missed_git: bool,
 }
 
-fn has(files: &Files, name: &str) -> bool {
-    let next = files.range(PathBuf::from(name)..).next();
-    next.is_some_and(|it| it.0.starts_with(name))
+/// Returns the path within the copy of any attempt, which is `tasks/RUN.STEP.ATTEMPT/work` on each agent.
+fn in_any_copy(path: &str) -> Option<&str> {
+    let (task, rest) = path.rsplit_once("/tasks/")?.1.split_once('/')?;
+    below(rest, "work").filter(|_| task.matches('.').count() >= 2)
 }
 
-/// Returns the outermost folder around a path that the copy has lacked, because the script will need its other files too.
-fn outermost(path: String, had: &Files) -> String {
-    let mut around = path.match_indices('/').map(|(at, _)| &path[..=at]);
-    let lacked = around.find(|it| !it.starts_with("../") && !has(had, it));
-    lacked.map(str::to_owned).unwrap_or(path)
+/// Returns the name of a file among the kept ones.
+pub(super) fn kept_name(name: &Path) -> PathBuf {
+    let start = if name.starts_with("..") { OUTSIDE } else { "" };
+    Path::new(start).join(PathBuf::from_iter(name.iter().skip_while(|it| *it == "..")))
 }
 
-impl Surroundings {
-    /// Takes the list out of the copy. The user has chosen the content of the `filled` paths.
-    pub(super) fn take(layout: &Layout, filled: &[&PathBuf]) -> Self {
-        let (file, mut list) = (layout.work().join(UNSENT), String::new());
-        if open_file(&file)
-            .is_ok_and(|it| it.take(MAX_LIST_BYTES).read_to_string(&mut list).is_ok())
-        {
-            let _ = fs::remove_file(file);
-        }
-        let is_unsent = |it: &&str| !filled.iter().any(|path| Path::new(it).starts_with(path));
-        let (real, unsent): (Vec<_>, Vec<_>) = list
-            .split_terminator('\0')
-            .filter(is_unsent)
-            .partition(|it| it.starts_with('/'));
-        let mut above = names_in(layout.root());
-        above.extend([EXCEPTION, FUNCTION_TIME, SOCKET, WARNING, "kept"].map(OsString::from));
-        Self {
-            unsent: unsent.into_iter().map(str::to_owned).collect(),
-            real_folder: real.first().map(PathBuf::from),
-            above,
-        }
+fn add(paths: &mut BTreeSet<String>, path: &str) {
+    if paths.len() < MAX_PATHS {
+        paths.insert(path.to_owned());
     }
+}
 
-    fn below<'s>(&'s self, folder: &'s str) -> impl Iterator<Item = &'s str> {
-        let later = self.unsent.range(folder.to_owned()..);
-        later.map_while(move |it| it.strip_prefix(folder))
-    }
-
-    /// Returns the name of the unsent file or folder that a missed path means.
-    fn missed(&self, path: &str) -> Option<String> {
-        let folder = format!("{path}/");
-        if self.below(&folder).next().is_some() {
-            return Some(folder);
-        }
-        let around = path.match_indices('/').map(|(at, _)| &path[..=at]);
-        around
-            .chain([path])
-            .find_map(|it| self.unsent.get(it))
-            .cloned()
-    }
-
-    /// Returns the names that a listing has lacked. Programs usually skip hidden ones.
-    fn unlisted(&self, folder: &str, had: &Files) -> BTreeSet<String> {
-        let start = if folder.is_empty() {
-            String::new()
-        } else {
-            format!("{folder}/")
-        };
-        if self.unsent.contains(&start) {
-            return [start].into();
-        }
-        let names = self.below(&start).filter(|it| !it.starts_with('.'));
-        let names =
-            names.filter_map(|it| Some(format!("{start}{}", it.split_inclusive('/').next()?)));
-        names.filter(|it| !has(had, it)).collect()
-    }
-
-    /// Returns what the script has done. `had` are its files at the start.
-    pub(super) fn warnings(
-        &self,
-        layout: &Layout,
-        had: &Files,
-        misses: &Misses,
-        is_python: bool,
-    ) -> Vec<String> {
-        let mut lacked = BTreeSet::from_iter(
-            misses
-                .missed
-                .iter()
-                .filter_map(|it| self.missed(it))
-                .map(|it| outermost(it, had)),
-        );
-        lacked.extend(misses.listed.iter().flat_map(|it| self.unlisted(it, had)));
-        let created = names_in(layout.root()).into_iter();
-        let created = created.filter(|it| !self.above.contains(it));
-        let mut lost = BTreeSet::from_iter(created.map(|it| format!("../{}", it.display())));
-        let exists = |it: &&String| layout.work().join(it).exists();
-        lost.extend(misses.written_above.iter().filter(exists).cloned());
-        // It has probed the places of its outputs.
-        lacked.retain(|it| !lost.contains(it.trim_end_matches('/')));
-        let is_above = lacked.iter().any(|it| it.starts_with("../"));
-
-        let mut warnings = Vec::new();
-        if !lacked.is_empty() {
-            let remedy = if is_above {
-                ""
-            } else {
-                "send them with --data, or "
+impl Differences {
+    /// Takes the list out of the copy, and creates the unsent folders. The user has chosen the content of its data.
+    pub(super) fn take(layout: &Layout, settings: &Settings, words: Vec<String>) -> Option<Self> {
+        let filled = Vec::from_iter(settings.data.keys().chain(&settings.checkpoint));
+        let file = layout.work().join(LIST);
+        let list = BufReader::new(open_file(&file).ok()?.take(MAX_LIST_BYTES));
+        let mut unsent: Unsent = serde_json::from_reader(list).ok()?;
+        fs::remove_file(file).ok()?;
+        unsent
+            .paths
+            .retain(|it| !filled.iter().any(|path| Path::new(it).starts_with(path)));
+        let folders = unsent
+            .paths
+            .iter()
+            .filter_map(|it| Some(it.rsplit_once('/')?.0));
+        for folder in BTreeSet::from_iter(folders) {
+            let (start, name) = match folder.strip_prefix("../") {
+                Some(name) if OWN_NAMES.contains(&name) || layout.root().join(name).exists() => {
+                    continue;
+                }
+                Some(name) => (layout.root().to_owned(), Path::new(name)),
+                None => (layout.work(), Path::new(folder)),
             };
-            let names = some_of(&lacked);
-            warnings.push(format!(
-                "looked for files that were not sent: {names}; {remedy}{IN_PLACE}"
-            ));
+            if is_inside(name) {
+                let _ = create_folder(&start, name);
+            }
         }
-        if misses.has_looked_above && !is_above && lost.is_empty() {
-            warnings.push(format!(
-                "missed a file above its folder, where the copy has none; {IN_PLACE}"
-            ));
+        let root = PathBuf::from_iter(&layout.for_step(layout.root()));
+        let real = root.canonicalize().unwrap_or_else(|_| root.clone());
+        let [
+            had,
+            climbed,
+            lacked,
+            listed,
+            unclear,
+            appended,
+            in_real_folder,
+        ] = Default::default();
+        Some(Self {
+            unsent,
+            words,
+            data: settings
+                .data
+                .keys()
+                .map(|it| it.display().to_string())
+                .collect(),
+            roots: [root, real].map(|it| it.display().to_string()),
+            had,
+            climbed,
+            lacked,
+            listed,
+            unclear,
+            appended,
+            in_real_folder,
+            outside: BTreeSet::new(),
+            has_missed_other_copy: false,
+            has_missed_git: false,
+        })
+    }
+
+    /// Must be called when the copy is filled. Earlier scripts may have written unsent files again.
+    pub(super) fn begin(&mut self, files: &Files) {
+        let files = files.iter().filter(|it| it.1.kind != Kind::Folder);
+        self.had = files.map(|it| it.0.display().to_string()).collect();
+        self.unsent.paths.retain(|it| !self.had.contains(it));
+    }
+
+    /// Returns the path from the working directory, if it is at most three levels above.
+    fn relative(&self, path: &str) -> Option<String> {
+        self.roots.iter().find_map(|root| {
+            let work = format!("{root}/work");
+            let around = Path::new(&work).ancestors().take(4).enumerate();
+            let mut around = around.filter(|it| it.1.parent().is_some());
+            around.find_map(|(up, it)| Some("../".repeat(up) + below(path, it.to_str()?)?))
+        })
+    }
+
+    /// Takes the entries since the last call. With `is_last`, the script has ended.
+    pub(super) fn add<'e>(&mut self, entries: impl Iterator<Item = Entry<'e>>, is_last: bool) {
+        let listed_before = self.listed.clone();
+        for entry in entries {
+            self.add_entry(entry.kind, &String::from_utf8_lossy(entry.text));
         }
-        if !lost.is_empty() {
-            let names = some_of(&lost);
-            warnings.push(format!(
-                "wrote outside of its copy, so these files are lost: {names}; {IN_PLACE}"
-            ));
+        for folder in take(&mut self.listed) {
+            match is_last || listed_before.contains(&folder) {
+                true => self.lacked.extend(self.unlisted(&folder)),
+                false => add(&mut self.listed, &folder),
+            }
         }
-        let real = self.real_folder.iter();
-        let in_real = real.flat_map(|real| {
-            misses
-                .written
-                .iter()
-                .filter(|it| it.exists())
-                .filter_map(move |it| it.strip_prefix(real).ok())
-        });
-        let in_real = in_real.filter_map(|it| Some(it.iter().next()?.display().to_string()));
-        let in_real = BTreeSet::from_iter(in_real);
-        if !in_real.is_empty() {
-            let names = some_of(&in_real);
-            warnings.push(format!("wrote to your real folder by an absolute path, so the run does not keep this: {names}; {IN_PLACE}"));
+    }
+
+    fn add_entry(&mut self, kind: u8, absolute: &str) {
+        let is_write = matches!(kind, kind::CREATED | kind::UPDATED);
+        let is_own = self.roots.iter().any(|it| below(absolute, it).is_some());
+        if let Some(inside) = in_any_copy(absolute).filter(|_| !is_own && !self.is_around(absolute))
+        {
+            self.has_missed_other_copy |= kind == kind::MISSED;
+            return self.add_outside(is_write.then(|| inside.to_owned()), absolute);
         }
-        // Meson has not seen whether it has looked for them first, as before a download.
-        let is_made_again = |it: &&String| {
-            !is_python
-                && !it.starts_with("../")
-                && !has(had, it)
-                && layout.work().join(it).is_file()
+        if let Some(inside) = below(absolute, &self.unsent.folder)
+            .filter(|_| is_write && !is_own && !self.unsent.folder.is_empty())
+        {
+            return add(&mut self.in_real_folder, inside);
+        }
+        let Some(path) = self.relative(absolute) else {
+            return;
         };
-        let made_again = BTreeSet::from_iter(self.unsent.iter().filter(is_made_again).cloned());
-        if !made_again.is_empty() {
-            let names = some_of(&made_again);
-            warnings.push(format!("created files that your folder has already, and that were not sent: {names}; if it would use yours, {IN_PLACE}"));
+        self.has_missed_git |= kind == kind::MISSED && below(&path, ".git").is_some();
+        match kind {
+            kind::CLIMBED => add(&mut self.climbed, &path),
+            kind::FOUND if self.appended.contains(&path) => {}
+            kind::UPDATED if is_inside(Path::new(&path)) && self.unsent.paths.contains(&path) => {
+                add(&mut self.appended, &path)
+            }
+            kind::MISSED | kind::READ | kind::FOUND
+                if self.unsent.paths.contains(&path) || self.in_real_folder.contains(&path) =>
+            {
+                add(&mut self.lacked, &path);
+            }
+            kind::MISSED if self.unknown_around(&path).is_some() => {
+                let folder = self
+                    .unknown_around(&path)
+                    .filter(|_| self.is_real_file(&path));
+                self.lacked.extend(folder);
+                add(&mut self.unclear, &path);
+            }
+            // The list ends at the top of the repository.
+            kind::MISSED
+                if path.starts_with("../")
+                    && self.climbed.contains(&path)
+                    && !path.replace("../", "/").contains("/.")
+                    && self.is_real_file(&path) =>
+            {
+                add(&mut self.lacked, &path)
+            }
+            kind::LISTED if !self.unlisted(&path).is_empty() => add(&mut self.listed, &path),
+            kind::REMOVED if !path.starts_with("../") => {
+                let stays = |it: &String| below(it, &path).is_none();
+                let start = format!("{path}/");
+                let gone = self
+                    .unsent
+                    .paths
+                    .range(start.clone()..)
+                    .take_while(|it| !stays(it));
+                for it in Vec::from_iter(gone.cloned()) {
+                    self.unsent.paths.remove(&it);
+                }
+            }
+            kind::CREATED | kind::UPDATED | kind::MADE => {
+                self.unsent.paths.remove(&path);
+                self.in_real_folder.remove(&path);
+                self.unclear.remove(&path);
+                let is_lost = is_write && self.is_beside(&path);
+                self.add_outside(is_lost.then_some(path), absolute);
+            }
+            _ => {}
         }
-        if misses.has_used_other_copy {
-            warnings.push(format!(
-                "used an absolute path into the copy of another attempt, which is deleted; {IN_PLACE}"
+    }
+
+    /// The agent may see the real folder.
+    fn is_real_file(&self, path: &str) -> bool {
+        !self.unsent.folder.is_empty() && Path::new(&self.unsent.folder).join(path).is_file()
+    }
+
+    /// Returns the real folder, if this agent sees it, and if its ignored files matter.
+    pub(super) fn original(&self) -> Option<String> {
+        let is_seen = !self.unsent.is_declared && Path::new(&self.unsent.folder).is_dir();
+        is_seen.then(|| self.unsent.folder.clone())
+    }
+
+    /// The executor of a Slurm job can have its folder in the copy of a task.
+    fn is_around(&self, absolute: &str) -> bool {
+        let copy = in_any_copy(absolute).and_then(|it| absolute.strip_suffix(it));
+        copy.is_some_and(|copy| self.roots.iter().any(|it| it.starts_with(copy)))
+    }
+
+    /// Returns whether a path is above the copy, and not one of Meson.
+    fn is_beside(&self, path: &str) -> bool {
+        let Some(above) = path.strip_prefix("../") else {
+            return false;
+        };
+        let is_of_meson = match above.split('/').next() {
+            Some("..") => above.starts_with("../../"),
+            name => name.is_some_and(|it| it == "spark" || OWN_NAMES.contains(&it)),
+        };
+        !is_of_meson || self.climbed.contains(path)
+    }
+
+    fn add_outside(&mut self, name: Option<String>, absolute: &str) {
+        let name = name.filter(|_| self.outside.len() < MAX_PATHS);
+        self.outside.extend(name.map(|it| (it, absolute.into())));
+    }
+
+    /// Returns the unsent folder with this path whose content is not listed.
+    fn unknown_around(&self, path: &str) -> Option<String> {
+        let folder = format!("{path}/");
+        let mut around = folder.match_indices('/').map(|(at, _)| &folder[..=at]);
+        around.find_map(|it| self.unsent.paths.get(it)).cloned()
+    }
+
+    /// Returns the files that a listing lacks. Programs usually skip hidden ones.
+    fn unlisted(&self, folder: &str) -> BTreeSet<String> {
+        let start = match folder.is_empty() || folder.ends_with('/') {
+            true => folder.to_owned(),
+            false => format!("{folder}/"),
+        };
+        let later = self.unsent.paths.range(start.clone()..);
+        let inside = later.map_while(|it| Some((it, it.strip_prefix(&start)?)));
+        let lacking = inside.filter(|(_, name)| !name.starts_with('.') && !name.contains('/'));
+        lacking
+            .map(|it| it.0.clone())
+            .filter(|it| !self.appended.contains(it))
+            .collect()
+    }
+
+    /// Returns the files that the script has left beside its copy, each with its name among the kept ones.
+    pub(super) fn outside(&self, layout: &Layout) -> Vec<(PathBuf, PathBuf)> {
+        let place = |(name, path): &(String, PathBuf)| {
+            let path = layout
+                .accessible(layout.on_agent(path)?)
+                .filter(|it| it.exists())?;
+            Some((kept_name(&Path::new("..").join(name)), path))
+        };
+        self.outside.iter().filter_map(place).collect()
+    }
+
+    /// Returns why the script must stop now.
+    pub(super) fn lack(&self) -> Option<String> {
+        let names = some_of(&self.lacked);
+        let first = self.lacked.first()?;
+        let lacks_own_write = self.in_real_folder.contains(first);
+        let remedy = match self.unsent.is_command {
+            _ if lacks_own_write => {
+                "it has written that file by the absolute path of your folder; use a relative path"
+                    .to_owned()
+            }
+            _ if first.starts_with("../") => self.remedy_for_above(),
+            true => format!(
+                "to send it, run `{}` with your other options; if it does not matter or is only overwritten, add --copy",
+                self.command(self.to_send(), &[], &[])
+            ),
+            false => format!(
+                "to send it, add data={:?} to the Script; if it does not matter or is only overwritten, add in_place=False",
+                self.to_send()
+            ),
+        };
+        Some(format!(
+            "the copy of your folder lacks {names}, and the script has looked for that or listed its folder; {remedy}"
+        ))
+    }
+
+    /// Returns the outermost folders without sent files around the lacked paths, because the script will need their other files too.
+    fn to_send(&self) -> Vec<&str> {
+        let has = |start: &&str| {
+            self.had
+                .range((*start).to_owned()..)
+                .next()
+                .is_some_and(|it| it.starts_with(start))
+        };
+        let all = self
+            .lacked
+            .iter()
+            .chain(&self.unsent.inputs)
+            .filter(|it| !it.starts_with("../"));
+        let outermost = all.map(|path| {
+            let mut around = path.match_indices('/').map(|(at, _)| &path[..=at]);
+            around
+                .find(|it| !has(it))
+                .unwrap_or(path)
+                .trim_end_matches('/')
+        });
+        let outermost = BTreeSet::from_iter(outermost);
+        let is_inner = |path: &str| {
+            outermost
+                .iter()
+                .any(|it| below(path, it).is_some_and(|it| !it.is_empty()))
+        };
+        outermost
+            .iter()
+            .copied()
+            .filter(|it| !is_inner(it))
+            .collect()
+    }
+
+    /// Returns a command that sends more `data`. `before` precedes the program.
+    fn command<'s>(
+        &'s self,
+        data: Vec<&'s str>,
+        options: &[&'s str],
+        before: &[&'s str],
+    ) -> String {
+        let is_covered = |path: &&str| data.iter().any(|it| below(path, it).is_some());
+        let earlier = self
+            .data
+            .iter()
+            .map(String::as_str)
+            .filter(|it| before.is_empty() && !is_covered(it));
+        let data = earlier
+            .chain(data.iter().copied())
+            .flat_map(|it| ["--data", it]);
+        let start = ["mesonctl", "run"]
+            .into_iter()
+            .chain(options.iter().copied())
+            .chain(data)
+            .chain(["--"]);
+        let words = start
+            .chain(before.iter().copied())
+            .chain(self.words.iter().map(String::as_str));
+        Vec::from_iter(words.map(quoted)).join(" ")
+    }
+
+    fn remedy_for_above(&self) -> String {
+        if !self.unsent.is_command {
+            return "add in_place=True to the Script, or move the workflow to the folder above"
+                .to_owned();
+        }
+        let inside = self.unsent.below_top.as_str();
+        let from_top = match Path::new(inside).iter().count() {
+            0 => "start it in the folder above".to_owned(),
+            depth => format!(
+                "run `cd {} && {}`",
+                vec![".."; depth].join("/"),
+                self.command(Vec::new(), &[], &["env", "-C", inside])
+            ),
+        };
+        let in_place = self.command(Vec::new(), &["--in-place"], &[]);
+        format!("{from_top}, or run `{in_place}` if the agents see your folder")
+    }
+
+    /// Returns why the script has failed, after its end.
+    pub(super) fn at_end(&mut self, layout: &Layout) -> Option<String> {
+        let exists = |path: &PathBuf| layout.on_agent(path).is_some_and(|it| it.exists());
+        let lost = self.outside.iter().filter(|it| exists(&it.1));
+        let lost = some_of(&lost.map(|it| it.0.clone()).collect());
+        if self.lacked.is_empty() && !lost.is_empty() {
+            let remedy = self.remedy_for_above();
+            return Some(format!(
+                "the script has written outside of its copy: {lost}; the kept folder {OUTSIDE} has these files; {remedy}"
             ));
         }
-        warnings
+        let real = Path::new(&self.unsent.folder);
+        let unclear = self
+            .unclear
+            .iter()
+            .filter(|it| !real.is_dir() || real.join(it).exists());
+        let folders = Vec::from_iter(unclear.filter_map(|it| self.unknown_around(it)));
+        self.lacked.extend(folders);
+        self.lack()
+    }
+
+    /// Returns a possible cause for an error of the script itself.
+    pub(super) fn hint(&self, error: &str) -> Option<String> {
+        // Many libraries look for it, and work without it.
+        let needs_git = self.has_missed_git && error.to_lowercase().contains("git");
+        if needs_git && self.unsent.is_command && self.unsent.below_top.is_empty() {
+            let command = self.command(vec![".git"], &[], &[]);
+            return Some(format!(
+                "a copy has no .git; to send it with its history and its settings, run `{command}`"
+            ));
+        }
+        let cause = match () {
+            () if needs_git => "looked for .git, which a copy lacks",
+            () if self.has_missed_other_copy => {
+                "used an absolute path into the copy of another attempt, which is deleted"
+            }
+            () if self.climbed.iter().any(|it| it.starts_with("../")) => {
+                "used a path above its copy"
+            }
+            () => return None,
+        };
+        Some(format!(
+            "the script has {cause}; {}",
+            self.remedy_for_above()
+        ))
+    }
+
+    /// Returns the unsent paths that an unobserved program is likely to need.
+    pub(super) fn inputs(&self) -> String {
+        some_of(&self.unsent.inputs)
+    }
+}
+
+fn quoted(word: &str) -> String {
+    match !word.is_empty()
+        && word
+            .chars()
+            .all(|it| it.is_alphanumeric() || "._-/=,:".contains(it))
+    {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
     }
 }
 
@@ -201,7 +498,7 @@ pub(super) fn replaced(before: &Files, after: &Files) -> Option<String> {
 }
 
 /// Leaves out the paths in a named folder.
-fn some_of(paths: &BTreeSet<String>) -> String {
+pub(super) fn some_of(paths: &BTreeSet<String>) -> String {
     let is_in_other = |path: &&String| {
         let mut around = path.trim_end_matches('/').match_indices('/');
         around.any(|(at, _)| paths.contains(&path[..at]) || paths.contains(&path[..=at]))

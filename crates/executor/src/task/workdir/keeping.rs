@@ -11,6 +11,7 @@ use meson_protocol::files::open_file;
 use nix::sys::statvfs::statvfs;
 
 use super::changes::{self, Change, Changes};
+use super::following::Follower;
 use super::written::{self, Files, Kind, Roots};
 use super::{FEW_ENTRIES, Workdir, failure, list, placing, warn};
 use crate::attempt::masking::Masker;
@@ -63,6 +64,12 @@ impl Workdir {
         let roots = roots.filter(|(_, path)| layout.accessible(path.clone()).is_some());
         let roots: Roots = roots.cloned().collect();
         let mut files = list(&roots).await?;
+        files.extend(
+            self.authored
+                .get()
+                .map(|it| it.0.clone())
+                .unwrap_or_default(),
+        );
         let deleted = start.files.keys().filter(|it| !files.contains_key(*it));
         let mut gone = Changes::from_iter(deleted.map(|it| (it.clone(), Change::Deleted)));
         files.retain(|name, file| match start.files.get(name) {
@@ -77,7 +84,17 @@ impl Workdir {
         let is_kept = |name: &Path| {
             is_wanted(name) && !has_secret(name) && !name.ancestors().any(|it| private.contains(it))
         };
-        let (kept, others): (Files, Files) = files.into_iter().partition(|it| is_kept(&it.0));
+        let (mut kept, others): (Files, Files) = files.into_iter().partition(|it| is_kept(&it.0));
+        let outside = match self.follower.get().map(|it| lock(it)).as_deref() {
+            Some(Follower::Copy(it)) => it.outside(&layout),
+            _ => Vec::new(),
+        };
+        kept.extend(
+            list(&outside.into())
+                .await?
+                .into_iter()
+                .filter(|it| !has_secret(&it.0)),
+        );
         let withheld = others
             .keys()
             .filter(|it| start.files.contains_key(*it) || has_secret(it));
@@ -161,7 +178,13 @@ impl Workdir {
         &self,
         attempt: &Attempt<'_>,
     ) -> Result<(), TaskFailure> {
-        match self.start.get().is_some_and(|it| it.needs_files) && !self.has_files(attempt).await? {
+        let needs_files = self.start.get().is_some_and(|it| it.needs_files);
+        if let Some((_, Some(gap))) = self.authored.get().filter(|_| needs_files) {
+            return Err(TaskFailure::permanent(format!(
+                "cannot promote the files of the command: it {gap}"
+            )));
+        }
+        match needs_files && !self.has_files(attempt).await? {
             true => Err(TaskFailure::permanent(
                 "cannot promote the files of the command: it keeps none; check --keep, and where it writes",
             )),

@@ -1,12 +1,14 @@
 //! The working directory of a step: fills it, keeps written files, and names the others.
 //!
 //! A script starts from the project, its data, and the [`changes`] of [`earlier`] scripts, in this order. One that resumes by itself
-//! then gets its own earlier files. A script that runs [`in_place`] gets none of these.
+//! then gets its own earlier files. A script that runs [`in_place`] gets none of these. [`following`] watches what a script does there.
 
+mod authorship;
 mod changes;
 mod differences;
 mod earlier;
 mod filling;
+mod following;
 mod in_place;
 mod keeping;
 mod placing;
@@ -21,8 +23,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 use meson_artifacts::Links;
 use meson_core::definition::{InPlace, WORKDIR};
 use meson_core::run::{LaunchKind, LaunchSpec};
+use meson_protocol::real_folder::Ticket;
 
-use self::differences::Surroundings;
+use self::authorship::Authorship;
+use self::differences::Differences;
+use self::following::Follower;
+pub(super) use self::following::PAUSE;
 use self::in_place::Presence;
 use self::settings::Settings;
 use self::written::{Files, Roots};
@@ -56,7 +62,15 @@ pub(super) struct Workdir {
     /// The folder of the user in which the process runs instead.
     in_place: OnceLock<InPlace>,
     presence: OnceLock<Presence>,
-    surroundings: OnceLock<Surroundings>,
+    /// Whether that folder replaces the copy that the step requests.
+    is_by_ticket: bool,
+    /// Whether another command has the folder that its client has offered.
+    is_displaced: bool,
+    /// The list of the files that runs have written there.
+    outputs: OnceLock<PathBuf>,
+    follower: OnceLock<Arc<Mutex<Follower>>>,
+    /// Its files in that folder, and why they may not be all.
+    authored: OnceLock<(Files, Option<String>)>,
     /// The path of the checkpoint's folder in the directory, if the step has chosen one.
     pub(super) checkpoint: OnceLock<PathBuf>,
     /// The names of the written files that are not kept, because they have a secret.
@@ -99,6 +113,34 @@ async fn warn(attempt: &Attempt<'_>, text: &str, secrets: &Secrets) {
 }
 
 impl Workdir {
+    /// Lets a command run in the folder of its user, if its client waits for it and no other command runs there.
+    pub(super) fn choose(spec: &mut LaunchSpec, settings: &crate::settings::Settings) -> Self {
+        let mut own = Self::default();
+        let Some((workdir, shells)) = spec.workdir.as_mut().zip(settings.shells.as_ref()) else {
+            return own;
+        };
+        let Some(Ticket { folder, outputs }) = Ticket::take(shells, &spec.task.run) else {
+            return own;
+        };
+        own.outputs = outputs.into();
+        if workdir.in_place.is_some() || spec.given.is_some() {
+            return own;
+        }
+        match Presence::show(&folder, &spec.task.run) {
+            Some(presence) if presence.sees_other_run() => own.is_displaced = true,
+            presence => {
+                (workdir.in_place, spec.options.cold, own.is_by_ticket) =
+                    (Some(folder), true, true);
+                own.presence = presence.map(OnceLock::from).unwrap_or_default();
+            }
+        }
+        own
+    }
+
+    pub(super) fn is_by_ticket(&self) -> bool {
+        self.is_by_ticket
+    }
+
     /// Fills the directory, and remembers the files that the step has not written.
     pub(super) async fn prepare(
         &self,
@@ -125,10 +167,26 @@ impl Workdir {
             return Box::pin(self.enter(attempt, folder, settings, secrets)).await;
         }
         let mut roots = vec![(PathBuf::new(), layout.work())];
+        let mut differences = None;
+        if self.is_displaced {
+            attempt
+                .logs
+                .stderr
+                .note("running in a copy, because another command runs in your folder");
+        }
         if is_requested {
-            let filled = Vec::from_iter(settings.data.keys().chain(&settings.checkpoint));
-            self.surroundings
-                .get_or_init(|| Surroundings::take(&layout, &filled));
+            let words = match &spec.kind {
+                LaunchKind::Argv(words)
+                | LaunchKind::Docker {
+                    entrypoint: Some(words),
+                    ..
+                } => &words[..],
+                _ => &[],
+            };
+            let words = words
+                .iter()
+                .filter_map(|it| render(it, Quoting::Plain, local, &layout).ok());
+            differences = Differences::take(&layout, &settings, words.collect());
             roots.extend(Box::pin(filling::fill(attempt, local, &settings, masker)).await?);
         }
         // The listing of the bundle already has all files.
@@ -142,17 +200,22 @@ impl Workdir {
             Err(_) if settings.keep.is_empty() => return Ok(()),
             files => files?,
         };
+        let mut restored = None;
         // Earlier attempts have written the restored files, so they count as new.
         if spec.given.is_some() {
             let linked = roots[1..].iter().map(|it| it.0.clone()).collect();
             Box::pin(filling::give_back(attempt, local, linked, masker)).await?;
+            let now = restored.insert(list(&roots.as_slice().into()).await?);
             // Since the earlier run, the user may have corrected them.
-            if spec.task.attempt.0 == 1 {
-                let now = list(&roots.as_slice().into()).await?;
-                if let Some(warning) = differences::replaced(&files, &now) {
-                    warn(attempt, &warning, secrets).await;
-                }
+            if let Some(warning) =
+                differences::replaced(&files, now).filter(|_| spec.task.attempt.0 == 1)
+            {
+                warn(attempt, &warning, secrets).await;
             }
+        }
+        if let Some(mut differences) = differences {
+            differences.begin(restored.as_ref().unwrap_or(&files));
+            self.set_follower(Follower::Copy(Box::new(differences)));
         }
         if let Some(name) = settings.checkpoint {
             files.retain(|it, _| !it.starts_with(&name));
@@ -185,16 +248,26 @@ impl Workdir {
             return Err(invalid("a container cannot run in place".into()));
         }
         in_place::check(&folder, attempt.context.host()).map_err(TaskFailure::permanent)?;
-        if let Some(presence) = Presence::show(&folder, &spec.task.run)
+        if self.outputs.get().is_some() {
+            self.set_follower(Follower::RealFolder(Authorship::new(
+                Path::new(&folder.path),
+                settings.keep.clone(),
+            )));
+        }
+        if !self.is_by_ticket
+            && let Some(presence) = Presence::show(&folder, &spec.task.run)
             && self.presence.get_or_init(|| presence).sees_other_run()
         {
             warn(attempt, OTHER_RUN, secrets).await;
         }
         if !settings.keep.is_empty() {
-            let roots = in_place::roots(&folder, &settings.keep).into();
+            let roots = match self.is_by_ticket {
+                true => [(CHECKPOINT.into(), attempt.layout.checkpoint())].into(),
+                false => in_place::roots(&folder, &settings.keep).into(),
+            };
             // A script can build on the files of earlier runs, so a named folder counts as a whole. Trials share it.
             let has_all = settings.keep.iter().any(|it| it.as_os_str().is_empty());
-            let files = match has_all || spec.metric.is_some() {
+            let files = match !self.is_by_ticket && (has_all || spec.metric.is_some()) {
                 true => list(&roots).await?,
                 false => Files::new(),
             };
@@ -223,7 +296,7 @@ impl Workdir {
 
     /// Returns whether no later run may reuse the result, whatever the step has read.
     pub(super) fn forbids_reuse(&self) -> bool {
-        self.in_place.get().is_some_and(|it| !it.is_reusable)
+        !self.is_by_ticket && self.in_place.get().is_some_and(|it| !it.is_reusable)
     }
 
     /// Returns whether another run has been seen in its folder. Should be called from time to time.
@@ -231,21 +304,10 @@ impl Workdir {
         self.presence.get().is_some_and(Presence::sees_other_run)
     }
 
-    /// Warns if a script may have had another result than in a shell. Its reads must have been collected.
-    pub(super) async fn warn_about_differences(
-        &self,
-        attempt: &Attempt<'_>,
-        secrets: &Secrets,
-        is_python: bool,
-    ) {
-        if self.sees_other_run() {
+    pub(super) async fn warn_about_other_run(&self, attempt: &Attempt<'_>, secrets: &Secrets) {
+        // Its files are told apart by their writers.
+        if !self.is_by_ticket && self.sees_other_run() {
             warn(attempt, OTHER_RUN, secrets).await;
-        }
-        if let Some((around, start)) = self.surroundings.get().zip(self.start.get()) {
-            let misses = attempt.files.observation().misses();
-            for text in around.warnings(attempt.layout, &start.files, &misses, is_python) {
-                warn(attempt, &text, secrets).await;
-            }
         }
     }
 

@@ -25,19 +25,41 @@ pub(super) enum Kind {
     Folder,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) path: PathBuf,
     pub(super) bytes: u64,
     pub(super) mode: u32,
-    inode: u64,
+    pub(super) inode: u64,
     pub(super) modified: SystemTime,
     /// A program can restore the time of a modification, but not this one.
-    status_changed: (i64, i64),
+    pub(super) status_changed: (i64, i64),
     pub(super) kind: Kind,
 }
 
 impl Entry {
+    /// Fails for anything but a file or a link.
+    pub(super) fn of(path: PathBuf, meta: &fs::Metadata) -> io::Result<Self> {
+        let kind = match meta.file_type() {
+            it if it.is_file() => Kind::File,
+            it if it.is_symlink() => Kind::Link,
+            _ => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        Ok(Self {
+            path,
+            bytes: meta.len(),
+            inode: meta.ino(),
+            modified: meta.modified()?,
+            mode: meta.mode(),
+            status_changed: (meta.ctime(), meta.ctime_nsec()),
+            kind,
+        })
+    }
+
+    pub(super) fn has_other_content(&self, before: &Self) -> bool {
+        (self.bytes, self.inode, self.modified) != (before.bytes, before.inode, before.modified)
+    }
+
     /// Without `by_status`, a new owner does not count as a change.
     pub(super) fn differs(&self, before: &Self, by_status: bool) -> bool {
         let version = |it: &Self| (it.kind, it.bytes, it.mode, it.inode, it.modified);
@@ -77,19 +99,7 @@ pub(super) fn list(roots: &Roots, mut limit: usize) -> io::Result<Files> {
                 files.insert(name, entry);
             }
         } else if meta.is_file() || (meta.is_symlink() && !is_root()) {
-            let entry = Entry {
-                path,
-                bytes: meta.len(),
-                inode: meta.ino(),
-                modified: meta.modified()?,
-                mode: meta.mode(),
-                status_changed: (meta.ctime(), meta.ctime_nsec()),
-                kind: if meta.is_file() {
-                    Kind::File
-                } else {
-                    Kind::Link
-                },
-            };
+            let entry = Entry::of(path, &meta)?;
             files.insert(name, entry);
         }
     }
@@ -139,6 +149,12 @@ pub(super) fn gather(files: &Files, target: &Path, is_own: bool) -> io::Result<V
             _ if is_own && fs::hard_link(&file.path, &copy).is_ok() => {}
             _ => {
                 fs::copy(&file.path, &copy)?;
+                if Entry::of(PathBuf::new(), &fs::metadata(&file.path)?)?.has_other_content(file) {
+                    return Err(io::Error::other(format!(
+                        "another program has changed {} during its copy",
+                        name.display()
+                    )));
+                }
                 File::open(&copy)?.set_modified(file.modified)?;
             }
         }

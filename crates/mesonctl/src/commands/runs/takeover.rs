@@ -72,18 +72,10 @@ pub(crate) async fn print_start(client: &Client, run: &str, printed: &mut Printe
         let has_task =
             !detail.taken_over.is_empty() && detail.live.iter().any(|it| it.host.is_some());
         if has_task || detail.run.finished_at.is_some() || start.elapsed() >= PATIENCE {
-            return printed.print_new(&decisions(&detail));
+            return printed.print_new(&detail.taken_over);
         }
         sleep(Duration::from_millis(50)).await;
     }
-}
-
-/// Returns the lines about the reuse of earlier work, with its warnings.
-pub(crate) fn decisions(detail: &RunDetail) -> Vec<String> {
-    let warnings = detail.run.warnings.iter();
-    let doubts = warnings.filter(|it| it.contains(" reused, but "));
-    let doubts = doubts.map(|it| format!("warning: {it}"));
-    detail.taken_over.iter().cloned().chain(doubts).collect()
 }
 
 /// The decisions of one run that have been printed.
@@ -131,7 +123,7 @@ pub(crate) fn text(detail: &RunDetail) -> String {
 pub(crate) async fn note_retry(client: &Client, run: &str) {
     let path = format!("/v1/runs/{run}");
     if let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
-        Printed::default().print_new(&decisions(&detail));
+        Printed::default().print_new(&detail.taken_over);
         // Only a command in place has this tag, and it runs the present code.
         if !detail.run.tags.contains_key("code_digest") {
             eprintln!(

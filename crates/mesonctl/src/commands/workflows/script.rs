@@ -7,17 +7,19 @@ use std::time::Duration;
 
 use meson_core::definition::KEPT_FILES;
 use meson_protocol::api::{RunDetail, VersionView};
+use meson_protocol::real_folder::Ticket;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::api::client::Client;
 use crate::api::paths::{run_path, workflow_path};
 use crate::commands::runs::logs::{self, LogFilter};
-use crate::commands::runs::takeover::{Printed, decisions};
+use crate::commands::runs::takeover::Printed;
 use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Arguments;
 use crate::commands::workflows::registry;
 use crate::commands::workflows::script_args::ScriptArgs;
+use crate::commands::workflows::shell::Shell;
 use crate::commands::workflows::workflow::{self, SubmitOptions};
 use crate::failure::Failure;
 use crate::output::errors;
@@ -29,8 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Deserialize)]
 struct Facts {
     tags: BTreeMap<String, String>,
-    /// The paths that are not sent, because git ignores them, or because they are private.
-    ignored: Vec<String>,
+    /// `None`: it runs in a copy.
+    ticket: Option<Ticket>,
     /// The word that identifies its script.
     script: String,
 }
@@ -118,8 +120,15 @@ pub(crate) async fn run(
             "cannot use --at, --from, --force, --key, --tag or --pause-before with --schedule: it starts no run; remove them",
         ));
     }
-    let (compiled, mut facts): (_, Facts) =
-        compile::from_python(&json!({ "script": args }), "pack the project", "install it")?;
+    let shell = Shell::of(client).await?;
+    let is_waited_for = !args.detach && args.schedule.is_none() && !options.from.keep_checkpoints;
+    let mut script = json!(args);
+    script["may_use_folder"] = json!(is_waited_for && shell.is_at_home());
+    let (compiled, mut facts): (_, Facts) = compile::from_python(
+        &json!({ "script": script }),
+        "pack the project",
+        "install it",
+    )?;
     options.from.script = Some(facts.script);
     let compiled = compile::validated(compiled)?;
     if args.schedule.is_some() {
@@ -136,6 +145,12 @@ pub(crate) async fn run(
     }
     // The last tag with a name counts, so those of the user come last.
     options.tags = facts.tags.into_iter().chain(options.tags).collect();
+    let offer = facts
+        .ticket
+        .map(|it| shell.offer(&it))
+        .transpose()?
+        .flatten();
+    options.variables_of = offer.as_ref().map(|it| it.0.clone());
     let arguments = Arguments::default();
     let mut printed = Printed::default();
     let accepted = workflow::send(client, compiled, arguments, &options, &mut printed).await?;
@@ -148,7 +163,7 @@ pub(crate) async fn run(
     }
     let id = accepted.id.as_str();
     eprintln!("run {id}: {}", client.page(id));
-    Box::pin(follow(client, id, &facts.ignored, printed)).await?;
+    Box::pin(follow(client, id, printed)).await?;
     if let Some(alias) = &args.promote {
         eprintln!("{alias} names these files");
     }
@@ -156,12 +171,7 @@ pub(crate) async fn run(
 }
 
 /// Prints the log until the run ends, and then its result. Only the log goes to the standard output.
-async fn follow(
-    client: &Client,
-    id: &str,
-    ignored: &[String],
-    mut printed: Printed,
-) -> Result<(), Failure> {
+async fn follow(client: &Client, id: &str, mut printed: Printed) -> Result<(), Failure> {
     let all = LogFilter::default();
     let mut log = Box::pin(logs::follow(client, id, &all));
     tokio::select! {
@@ -169,7 +179,7 @@ async fn follow(
         _ = print_taken_over(client, id, &mut printed) => log.await?,
     }
     let detail: RunDetail = client.waiting_for(id).get(&run_path(id)?, &[]).await?;
-    printed.print_new(&decisions(&detail));
+    printed.print_new(&detail.taken_over);
     let run = detail.run;
     let warnings = run.warnings.iter().map(|it| format!("warning: {it}"));
     printed.print_new(&Vec::from_iter(warnings));
@@ -179,9 +189,7 @@ async fn follow(
         .any(|it| it.outputs.contains_key(KEPT_FILES));
     let fetch = has_files.then(|| format!("to get its files: mesonctl fetch {id}"));
     if run.state != "succeeded" {
-        let unsent = unsent(ignored, run.error.as_deref().unwrap_or_default())
-            .filter(|_| run.state == "failed");
-        let hints = String::from_iter([unsent, fetch].into_iter().flatten().map(|it| it + "\n"));
+        let hints = fetch.map(|it| it + "\n").unwrap_or_default();
         let cause = run.error.as_deref().filter(|it| !it.is_empty());
         let cause = cause
             .map(|it| format!(": {}", errors::line(it, false)))
@@ -205,28 +213,11 @@ async fn follow(
     Ok(())
 }
 
-/// Names the ignored paths that the command may have needed. Those in its error come first.
-fn unsent(ignored: &[String], error: &str) -> Option<String> {
-    const SHOWN: usize = 5;
-    let mut paths = Vec::from_iter(ignored.iter().map(|it| it.replace(char::is_control, " ")));
-    paths.sort_by_key(|it| !error.contains(it.trim_end_matches('/')));
-    if paths.len() > SHOWN {
-        let more = paths.split_off(SHOWN).len();
-        paths.push(format!("and {more} more"));
-    }
-    (!paths.is_empty()).then(|| {
-        format!(
-            "not sent, because they are ignored by git or private: {}; if the command needs one, add --data PATH or --in-place",
-            paths.join(", ")
-        )
-    })
-}
-
 /// Prints what the run has taken over from an earlier one.
 async fn print_taken_over(client: &Client, id: &str, printed: &mut Printed) -> Result<(), Failure> {
     tokio::time::sleep(PATIENCE).await;
     let path = run_path(id)?;
     let detail: RunDetail = client.get(&path, &[]).await?;
-    printed.print_new(&decisions(&detail));
+    printed.print_new(&detail.taken_over);
     Ok(())
 }

@@ -7,8 +7,8 @@ use serde::Serialize;
 #[group(conflicts_with = "workflow")]
 #[command(next_help_heading = "Options for a command")]
 pub(crate) struct ScriptArgs {
-    /// After `--`: a command like `python train.py --lr 0.1`. It runs in a copy of the current folder, unless `--in-place` or
-    /// `pyproject.toml` chooses the real one.
+    /// After `--`: a command like `python train.py --lr 0.1`. If you wait for it on your own machine, it runs in the current
+    /// folder. Otherwise it runs in a copy.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
     /// Print the id of the run, and do not follow the log of the command.
@@ -35,10 +35,10 @@ pub(crate) struct ScriptArgs {
     /// Set an environment variable to a stored secret. Can be repeated.
     #[arg(long, value_name = "NAME=SECRET")]
     pub(crate) secret: Vec<String>,
-    /// Run in the current folder itself, which the pool must share. Meson then sends no files, and stores only those in --keep.
+    /// Always run in the current folder itself, which the pool must share. Meson then sends no files, and stores only those in --keep.
     #[arg(long, conflicts_with = "checkpoint")]
     pub(crate) in_place: bool,
-    /// Run in a copy, even if `pyproject.toml` has `in-place = true` in `[tool.meson]`.
+    /// Always run in a copy, and do not fail if the command misses a file that git ignores.
     #[arg(long, conflicts_with = "in_place")]
     pub(crate) copy: bool,
     /// In place: also store the files of the project, so that the run shows its code.

@@ -1,11 +1,13 @@
 //! Gives the steps on this machine the environment variables of this process; see [`meson_protocol::shell`].
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::PathBuf;
 
 use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::RunId;
 use meson_protocol::api::ClusterView;
+use meson_protocol::real_folder::Ticket;
 use meson_protocol::shell::{self, Receiver};
 
 use crate::api::client::Client;
@@ -27,6 +29,27 @@ impl Shell {
         variables.retain(|name, _| shell::is_passed(name));
         let folder = cluster.shells.map(PathBuf::from);
         Ok(Self { folder, variables })
+    }
+
+    /// Returns whether steps run on this machine, and so can use its folders.
+    pub(crate) fn is_at_home(&self) -> bool {
+        self.folder
+            .as_deref()
+            .is_some_and(|it| shell::is_shared(it) && Ticket::is_accepted_in(it))
+    }
+
+    /// Offers a folder to the run that gets the returned id in `variables_of`, until the file is closed.
+    pub(crate) fn offer(&self, ticket: &Ticket) -> Result<Option<(RunId, File)>, Failure> {
+        let Some((id, folder)) = self.lend()?.zip(self.folder.as_ref()) else {
+            return Ok(None);
+        };
+        let file = ticket.offer(folder, &id).map_err(|error| {
+            Failure::input(format!(
+                "cannot write to {}: {error}; check its disk",
+                folder.display()
+            ))
+        })?;
+        Ok(Some((id, file)))
     }
 
     /// Returns the field `variables_of` for a request whose run has no id yet.

@@ -70,6 +70,8 @@ pub(crate) struct SubmitOptions {
     pub(crate) from: FromArgs,
     #[arg(skip)]
     pub(crate) json: bool,
+    #[arg(skip)]
+    pub(crate) variables_of: Option<meson_core::ids::RunId>,
 }
 
 /// Compiles a file, and reads the values of its parameters. A repeat gets further ones from its earlier run.
@@ -173,6 +175,7 @@ pub(crate) async fn send(
         tags: options.tags.iter().cloned().collect(),
         key: options.key.clone(),
         pause_before: options.pause_before.clone(),
+        variables_of: options.variables_of.clone(),
         ..SubmitRun::new(compiled.definition.clone())
     };
     arguments.upload(client, &compiled.definition).await?;

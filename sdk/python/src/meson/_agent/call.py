@@ -17,6 +17,7 @@ from .. import MesonError
 from .._runtime import PACKAGE
 from .._runtime.functions import USED_AGAIN, Function
 from .._runtime.left_behind import LeftBehind
+from .._runtime.observer import read_parameter
 from .._runtime.sitecustomize import write_reason
 from .._values.values import Values, of_step, writer
 
@@ -54,7 +55,7 @@ def _arguments(function: Function, values: Values) -> dict[str, Any]:
     found = {name: known[name] for name in function.arguments if name in known}
     for argument, name in params.items():
         if argument in found and argument not in own:
-            sys.audit("meson.parameter", name)
+            read_parameter(name)
             found[argument] = values.params[name]
     if function.is_packed:
         found.update({name: values.inputs[name] for name in function.stars if name in values.inputs})
@@ -90,12 +91,9 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
         from .rescue import rescue
 
         raise MesonError(f"{error}{rescue(vars(error)['work'])}") from None
-    try:
-        # A file can also be an output that the step declares.
-        if (hint := left_behind.check(result)) and is_first and not warning and not values.artifacts:
-            _warn(f"{function.name}() {hint}")
-    except MesonError as error:
-        raise _wrong(function, str(error)) from None
+    # A file can also be an output that the step declares.
+    if is_first and not warning and not values.artifacts and (hint := left_behind.hint(result)):
+        _warn(f"{function.name}() {hint}")
     # Only the first task of a gang has outputs.
     declared = [*values.outputs, *values.artifacts] if os.environ.get("MESON_GANG_RANK", "0") == "0" else []
     try:

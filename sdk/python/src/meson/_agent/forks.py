@@ -38,6 +38,7 @@ from .._runtime.channel import (
 )
 from .._runtime.compiled import Compiled
 from .._runtime.fork_safety import Unsafe, Watcher
+from .._runtime.observer import SWITCH, send
 from .._runtime.sitecustomize import offer_stacks
 from . import call
 
@@ -111,6 +112,7 @@ class Template:
             try:
                 from .._runtime.preload import plan
 
+                send(SWITCH)
                 path = [entry.replace(self._root, request["root"]) for entry in sys.path]
                 os.chdir(os.path.join(request["root"], "work"))
                 self._channel.send({"planned": plan(request["argv"], path, request["values"])})
@@ -127,7 +129,7 @@ class Template:
             call.handle_signals()
             # Each attempt with a list or an object among its arguments needs it.
             __import__("meson._runtime.mutation")
-            # Each attempt reads these. The observer then reports them with one write.
+            # Each attempt reads these. The observer then reports them only once.
             for name in ("VALUES", "ITERATION", "START", "GANG_RANK", "OUTPUT", "SANDBOX", "RUNTIME_USED_AGAIN"):
                 os.environ.get(f"MESON_{name}")
         with self._watcher as watcher:
@@ -194,12 +196,12 @@ class Template:
             os.close(descriptor)
         _signal.pthread_sigmask(_signal.SIG_UNBLOCK, [_signal.SIGCHLD])
         root = request["root"]
+        send(SWITCH, f"{root}/reads")
         os.chdir(f"{root}/work")
         self._compiled.enter(os.getcwd())
         set_variables({name: value.replace(self._root, root) for name, value in self._with_root.items()})
         set_variables(request["variables"])
         offer_stacks()
-        sys.audit("meson.attempt")
         for entry in sys.path:
             if entry.startswith(self._root):
                 sys.path_importer_cache.pop(entry, None)

@@ -112,7 +112,7 @@ class Run:
         seen, view = 0, cast("RunDetail", get())
         while True:
             show(view)
-            self._show_warnings(view.get("warnings", ()), bool(view["finished_at"]))
+            self._show_warnings(view.get("warnings", ()))
             if view["finished_at"] or view["state"] == "stuck":
                 break
             left = _UPDATE if end is None else min(_UPDATE, end - time.monotonic())
@@ -132,14 +132,11 @@ class Run:
             raise RunFailed(f"run {self.id} {view['state']}: {reasons.of_end(self._client, view)}{remedy}\n{self.url}")
         return self
 
-    def _show_warnings(self, texts: Sequence[str], has_ended: bool) -> None:
+    def _show_warnings(self, texts: Sequence[str]) -> None:
         from .._runtime.warning import warn_user
 
         for text in texts:
-            # A warning about reuse grows with each step, so only its first and its last form are shown.
-            doubt = text.partition(" reused, but ")[2]
-            grows = doubt and not has_ended and any(it.endswith(doubt) for it in self._warned)
-            if text not in self._warned and not grows:
+            if text not in self._warned:
                 self._warned = (*self._warned, text)
                 warn_user(plain(text))
 

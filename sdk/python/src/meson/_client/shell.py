@@ -35,11 +35,11 @@ class Shell:
     def give_to_deployment(self, workflow: str) -> None:
         self._write(f"{workflow}.deployed.json")
 
-    def lend(self) -> dict[str, str]:
-        """Returns the fields for a request whose run has no id yet."""
+    def lend(self, run: str | None = None) -> dict[str, str]:
+        """Returns the fields for a request whose run has no id yet. `run` is an id that `mesonctl` has lent."""
         if not self.is_shared:
             return {}
-        run = f"client-{os.urandom(8).hex()}"
+        run = run or f"client-{os.urandom(8).hex()}"
         self.give_to_run(run)
         return {"variables_of": run}
 

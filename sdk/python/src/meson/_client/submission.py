@@ -66,7 +66,7 @@ class Submission:
         if "key" in request:
             unsent.withdraw(self._bundle)
         if "key" in request and not is_dry:
-            request.update(self._shell.lend())
+            request.update(self._shell.lend(request.get("variables_of")))
         else:
             request.pop("key", None)
             # With a known id, the request can be repeated without a second run.

@@ -17,7 +17,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from .. import MesonError, _stored
@@ -184,11 +183,12 @@ class Remote(Caller):
         self._send_ready()
         self._interrupt_if_cancelled()
 
-    def _sources(self, fragment: Fragment) -> list[CallId]:
-        """Returns the calls that may have made the arguments of a call. Only the earliest one matters."""
+    def _sources(self, fragment: Fragment) -> list[CallId | None]:
+        """Returns the earliest call that may have made the arguments of a call. If that is a guess, `None` follows."""
         found = self._origins.of(fragment.arguments)
-        sent = [it for it in found or () if it in self._ids] or list(islice(self._ids, 1))
-        return [self._ids[min(sent, key=lambda it: it.position)]] if sent else []
+        if sent := [it for it in found or () if it in self._ids]:
+            return [self._ids[min(sent, key=lambda it: it.position)]]
+        return [next(iter(self._ids.values())), None] if self._ids else []
 
     def _key(self, fragment: Fragment) -> str:
         """Returns the digest of a call's nodes. Building them would take a third of the time of each call."""
@@ -245,8 +245,8 @@ class Remote(Caller):
                 "fingerprint": fingerprint,
                 "id": journal.id_for(journal.callees[call.key], fingerprint),
             }
-            if call.fragment.site.may_release and call.fragment.undoes_nothing:
-                recorded["releases"] = [recorded["id"]]
+            undoes_nothing = call.fragment.site.may_release and call.fragment.undoes_nothing
+            recorded["releases"] = [it or recorded["id"] for it in ([None] if undoes_nothing else recorded["releases"])]
             arguments = {name: self.transfers.store(name, value) for name, value in arguments.items()}
             arguments.update({USED_AGAIN: call.fragment.used_again} if call.fragment.used_again else {})
             self._exchange.starts.append({"call": recorded, "arguments": arguments})

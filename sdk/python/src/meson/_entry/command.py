@@ -15,9 +15,9 @@ from .._graph.aliases import promote
 from .._graph.compiler import Compiled
 from .._graph.options import cron, gang, secret
 from .._graph.placeholders import Place, at_line
-from .._graph.scripts import SEARCH, Script
+from .._graph.scripts import NEED_COPY, SEARCH, Script
 from .._graph.templates import literal
-from .._shipping import revision
+from .._shipping import outputs, revision
 from .workflows import Workflow
 
 # See `MAX_TAG_BYTES` in crates/core/src/run/record.rs.
@@ -43,7 +43,8 @@ def compile(request: dict[str, Any]) -> Compiled:
     if request.get("schedule") is not None:
         of_workflow["schedule"] = cron(request["schedule"])
     options[workdir.NEEDS_FILES] = request.get("promote") is not None
-    options["in_place"] = _is_in_place(request)
+    options["in_place"] = _is_in_place(request) or (False if request["copy"] else None)
+    options.update({workdir.HAS_TICKET: gets_folder(request), workdir.IS_COMMAND: True})
     if options["in_place"]:
         # A single command has nothing to reuse but itself, and its user wants it to run.
         options[workdir.IS_REUSABLE] = bool(space)
@@ -66,6 +67,24 @@ def compile(request: dict[str, Any]) -> Compiled:
 
 def _is_in_place(request: dict[str, Any]) -> bool:
     return bool(request["in_place"] or (not request["copy"] and in_place.folder_at(os.getcwd()).is_default))
+
+
+def gets_folder(request: dict[str, Any]) -> bool:
+    """Returns whether the first attempt runs in the real folder, although the step describes a copy."""
+    options = _options(request)
+    needs_copy = request["copy"] or request["search"] or any(map(options.get, (*NEED_COPY, "resume", "gang")))
+    # Only the observer knows which files are those of the command.
+    needs_copy = needs_copy or options.get("observe") is False
+    is_free = in_place.folder_at(os.getcwd()).is_default is None and not request["in_place"]
+    return bool(request["may_use_folder"] and is_free and not needs_copy)
+
+
+def ticket(request: dict[str, Any]) -> dict[str, Any] | None:
+    """See crates/protocol/src/real_folder.rs. In place, it only lets the executor list the written files."""
+    if not (gets_folder(request) or (request["may_use_folder"] and _is_in_place(request))):
+        return None
+    path, inode, _ = in_place.folder_at(os.getcwd())
+    return {"folder": {"path": path, "inode": inode}, "outputs": outputs.list_of(path)}
 
 
 def tags(request: dict[str, Any]) -> dict[str, str]:

@@ -212,9 +212,11 @@ def _command(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
 
     with warnings.catch_warnings():
         # The files of the project are only analyzed here. The command prints their warnings itself.
-        warnings.simplefilter("ignore", SyntaxWarning)
+        # In the real folder, those about the copy do not matter either.
+        warnings.simplefilter("ignore", Warning if command.gets_folder(request) else SyntaxWarning)
         compiled = command.compile(request)
-    facts = {"tags": command.tags(request), "ignored": compiled.unsent, "script": command.script_of(request["command"])}
+    script = command.script_of(request["command"])
+    facts = {"tags": command.tags(request), "ticket": command.ticket(request), "script": script}
     return {**_fields(compiled), "command": facts}, compiled.bundle
 
 

@@ -53,8 +53,6 @@ class Compiled(NamedTuple):
     code: dict[str, Any]
     # The steps that rely on the packages of the agents, with their code.
     bare: list[tuple[dict[str, Any], Reach]]
-    # The paths that the copies of its scripts lack.
-    unsent: list[str]
     # The file and the line of each call, by the name of its step.
     places: dict[str, tuple[str, int]]
 
@@ -92,20 +90,19 @@ def compile(
     code = compiler.describe(definition)
     catalog.take_out(recorded, definition, compiler.project.bundle)
     limits.check_bytes(definition)
-    lacking: list[str] = []
-    if compiler.filled is not None:
-        unsent = Unsent(compiler.project.bundle, compiler.filled)
-        unsent.send()
-        lacking = unsent.names()
+    if copies := compiler.copies:
+        filled = {path for it in copies for path in it.without}
+        unsent = Unsent(compiler.project.bundle, filled, {it.step for it in copies})
+        unsent.send(all(it.is_declared for it in copies), copies[0].is_command)
     elif compiler.sends_root:
-        for path in Unsent(compiler.project.bundle, ()).likely_inputs():
+        for path in Unsent(compiler.project.bundle, (), ()).likely_inputs():
             compiler.project.bundle.left_out.setdefault(path, private.IS_IGNORED)
     compiler.project.bundle.warn_about_left_out()
     places = {it.name: (os.path.basename(it.place.file), it.place.line) for it in flow.calls(recorded.flow)}
     if workflow.is_dynamic:
         own = unwrapped(workflow.__wrapped__)[-1].__code__
         places = {catalog.FUNCTION: (os.path.basename(own.co_filename), own.co_firstlineno)}
-    return Compiled(definition, compiler.project.bundle, uploads, params, code, compiler.bare, lacking, places)
+    return Compiled(definition, compiler.project.bundle, uploads, params, code, compiler.bare, places)
 
 
 def _all_calls(recorded: Recorded) -> list[Call]:
@@ -153,8 +150,8 @@ class Compiler:
         self._named: dict[str, list[str]] = {}
         # Whether the `files` of a step name the whole project.
         self.sends_root = False
-        # The paths that scripts get besides their copy. `None`: no script runs in a copy.
-        self.filled: set[str] | None = None
+        # Those of the scripts that run in a copy.
+        self.copies: list[worktree.Worktree] = []
         self._cells: Cells | None = None
         self._bare_names: set[str] = set()
         self.bare: list[tuple[dict[str, Any], Reach]] = []
@@ -191,10 +188,10 @@ class Compiler:
     def _add(self, call: Call, file: str) -> list[str]:
         if isinstance(file, worktree.Worktree):
             is_in_place = folder_at(self.project.bundle.root).is_default if file.in_place is None else file.in_place
-            paths = self._add_worktree(tuple(file.without)) if file.is_kept or not is_in_place else []
+            is_sent = file.is_kept or not is_in_place
+            paths = self._add_worktree(tuple(file.without), file.step * file.is_for_retry) if is_sent else []
             self.project.copied.update(paths)
-            if not is_in_place:
-                self.filled = {*(self.filled or ()), *file.without}
+            self.copies += [] if is_in_place else [file]
         else:
             paths = self._add_named(file, f"the file {file!r} of step {call.step.name}{call.place}")
             self._chosen.update(paths if file in call.step.files else ())

@@ -21,8 +21,8 @@ class Folder(NamedTuple):
     path: str
     # Another folder with the same path, as on a machine without the mount, has another number.
     inode: int
-    # Whether its scripts run in place, unless they say otherwise.
-    is_default: bool
+    # Whether its scripts run in place, unless they say otherwise. `None`: the project does not say.
+    is_default: bool | None
 
 
 def folder_at(path: str) -> Folder:
@@ -47,24 +47,24 @@ def _of_catalog() -> Folder | None:
     return Folder(*catalog["place"]) if "place" in catalog else None
 
 
-def _is_default(start: Path) -> bool:
+def _is_default(start: Path) -> bool | None:
     """Reads the nearest `pyproject.toml` of the repository."""
     for folder in [start, *start.parents]:
         if os.path.isfile(folder / "pyproject.toml"):
             return _read(folder / "pyproject.toml")
         if os.path.lexists(folder / ".git"):
             break
-    return False
+    return None
 
 
-def _read(file: Path) -> bool:
+def _read(file: Path) -> bool | None:
     try:
         text = decode(file.read_bytes())
     except OSError:
-        return False
+        return None
     # A project without settings for Meson needs no parser, which Python before 3.11 lacks.
     if not re.search(r"\bmeson(?![\w-])", text):
-        return False
+        return None
     tools = toml.parse(text, str(file)).get("tool")
     settings = tools.get("meson", {}) if isinstance(tools, dict) else {}
     remedy = "write in-place = true, or in-place = false, once below [tool.meson]"
@@ -75,4 +75,4 @@ def _read(file: Path) -> bool:
         raise MesonError(f"cannot read {file}: invalid tool.meson.in-place; {remedy}")
     if settings:
         raise MesonError(f"cannot read {file}: unknown key tool.meson.{next(iter(settings))}; {remedy}")
-    return any(values)
+    return any(values) if values else None

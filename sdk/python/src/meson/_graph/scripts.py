@@ -22,7 +22,7 @@ from .templates import ProjectFile
 # The arguments of `search`, with their defaults.
 SEARCH: dict[str, Any] = dict(Step.search.__kwdefaults__ or {})
 _COMPARE_TIMES = ("make", "snakemake", "ninja")
-_NEED_COPY = ("cache", "checkpoint", "image")
+NEED_COPY = ("cache", "checkpoint", "image")
 
 
 class Script:
@@ -98,7 +98,8 @@ class Script:
             script = {"argv": words.appended(given, flags, self._format)}
         resumes = options.pop("resume", False)
         inherits = options.pop("inherit", True)
-        options = {name: it for name, it in options.items() if name not in ("in_place", "keep_code")}
+        for_files = ("in_place", "keep_code", workdir.HAS_TICKET, workdir.IS_COMMAND)
+        options = {name: it for name, it in options.items() if name not in for_files}
         call = add_step("script", {"command": {"script": script}}, options, self.__name__)
         if resumes:
             call.fields["options"] = {**call.fields.get("options", {}), "resumes": True}
@@ -131,6 +132,10 @@ class Script:
             project.in_place, project.is_kept = True, bool(self._options.get("keep_code"))
             return [project] if project.is_kept else []
         project.without = workdir.linked(self._options)
+        project.is_declared = self._options.get("in_place") is False
+        project.step = str(self._options.get("name") or self.__name__)
+        project.is_for_retry = bool(self._options.get(workdir.HAS_TICKET))
+        project.is_command = workdir.IS_COMMAND in self._options
         if isinstance(added, str):
             raise MesonError(f'cannot use files = {added!r}{user_line()}: it must be a list, like files=["..."]')
         return [project, *map(os.fspath, added)]
@@ -177,7 +182,7 @@ class Script:
 
 def _in_place(options: dict[str, Any], folder: in_place.Folder) -> dict[str, Any]:
     """Returns the options of a step in the folder. Meson writes nothing there, and the folder has its data already."""
-    needs_copy = [it for it in _NEED_COPY if options.get(it)] + ["data"] * isinstance(options.get("data"), Mapping)
+    needs_copy = [it for it in NEED_COPY if options.get(it)] + ["data"] * isinstance(options.get("data"), Mapping)
     for name in needs_copy:
         raise MesonError(
             f"cannot use `{name}` in place{user_line()}: it needs a copy of the folder; remove it, or run in a copy "

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 _OUTPUT = "files"
 # Options that Meson sets: the folder of a script in place, whether its result can be reused, and `--promote`.
 IN_PLACE, IS_REUSABLE, NEEDS_FILES = "(in place)", "(is reusable)", "(needs files)"
+# Whether a script is that of `mesonctl run`, and whether it gets the real folder if that is free.
+IS_COMMAND, HAS_TICKET = "(is command)", "(has ticket)"
 
 
 def linked(options: Mapping[str, Any]) -> list[str]:

@@ -1,14 +1,14 @@
-"""Finds out whether a function has used a path of the project that was not sent.
+"""Watches the paths of the project that a function names, and that were not sent.
 
-`_shipping.left_behind` marks these paths in the bundle. Every step imports this module, so it imports almost nothing.
+`_shipping.left_behind` marks these paths in the bundle. The executor fails a function that looks for one in vain.
+Every step imports this module, so it imports almost nothing.
 """
 
 from __future__ import annotations
 
 import os
-import sys
 
-from .. import MesonError
+from .observer import UNSENT, send
 
 # It has an empty file for each path. No step opens them, so they do not count for the reuse of results.
 FOLDER = ".meson-unsent-named"
@@ -23,34 +23,15 @@ class LeftBehind:
         self._work = work
         self._paths = [it.replace(SEPARATOR, "/") for it in _entries(f"{work}/{FOLDER}") or ()]
         self._paths = [it for it in self._paths if not self._exists(it)]
-        observer = getattr(sys.modules.get("_meson_observer"), "observer", None)
-        self._seen: dict[str, None] = getattr(observer, "_seen", {})
-        # The observer notes a path only once.
-        for entry in self._noted(self._paths) if self._paths else ():
-            del self._seen[entry]
+        for path in self._paths:
+            send(UNSENT, path)
 
-    def _noted(self, paths: list[str]) -> list[str]:
-        """Returns the entries of the observer for these paths, and for those below them."""
-        starts = tuple(f"f{it}/" for it in paths)
-        return [it for it in [*self._seen] if f"{it}/".startswith(starts)]
-
-    def check(self, result: object) -> str:
-        """Returns a hint about a path that the function has written and not returned. Empty: there is none.
-
-        Raises:
-            MesonError: The function has looked for such a path, and has not created it.
-        """
-        if not self._paths:
+    def hint(self, result: object) -> str:
+        """Returns a hint about a path that the function has written and not returned. Empty: there is none."""
+        if not (written := [it for it in self._paths if self._exists(it)]):
             return ""
         from .mutation import Snapshot
 
-        written = [it for it in self._paths if self._exists(it)]
-        for path in self._paths:
-            if path not in written and self._noted([path]):
-                raise MesonError(
-                    f'has looked for {path} of your project, which steps do not get; add files=["{path}"] to the step, '
-                    "or pass it as an argument of the type pathlib.Path"
-                )
         returned = [os.path.join(os.path.realpath(it), "") for it in Snapshot(result, True).paths()]
         for path in written:
             full = os.path.join(os.path.realpath(self._work), path, "")

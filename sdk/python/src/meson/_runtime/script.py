@@ -6,11 +6,11 @@ Outside of a step, `output`, `progress` and `report` print what they would write
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator, Mapping
 
 from .._values.encoding import decode
 from .._values.values import of_step, writer
+from .observer import read_parameter
 
 
 def output(**values: object) -> None:
@@ -54,7 +54,7 @@ class _Group(Mapping[str, object]):
 
     def __getitem__(self, name: str) -> object:
         if self._name == "params":
-            sys.audit("meson.parameter", name)
+            read_parameter(name)
         values = self._values()
         if name not in values:
             known = ", ".join(values) or "nothing"

@@ -1,4 +1,4 @@
-"""Lets each Python process of a step report its stacks and its reads, and the first one its exception.
+"""Lets each Python process of a step report its stacks and its variables, and the first one its exception.
 
 The executor copies this file to a folder in PYTHONPATH, so Python runs it at its start. That can be a Python
 that is too old for `meson`. Both reports are files next to $MESON_SAVE; see crates/executor/src/attempt/layout.rs.
@@ -88,5 +88,5 @@ if __name__ == "sitecustomize":
     atexit.register(_report_exception)
     _run_hidden_module()
     _shorten_tracebacks()
-    if hasattr(sys, "addaudithook"):
+    if sys.version_info >= (3, 7):  # noqa: UP036
         __import__("_meson_observer")

@@ -144,6 +144,7 @@ def _files(function: FunctionType) -> Iterator[str]:
                 given = {it.arg: getattr(it.value, "value", None) for it in node.keywords}
                 project = Worktree(".")
                 project.in_place = given.get("in_place", None if None not in given else False)
+                project.is_declared = given.get("in_place") is False
                 project.is_kept = bool(given.get("keep_code"))
                 yield project
             # `meson.start(meson.python, "a.py")` names the program in its first argument.

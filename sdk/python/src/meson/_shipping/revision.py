@@ -16,8 +16,8 @@ from .ignored import git, is_versioned
 # See `MAX_TAGS` in crates/core/src/run/record.rs.
 _MAX_TAGS = 32
 # Other ignored files count as data, which a commit need not contain.
-_CODE = (".py", ".star", ".sh", ".r", ".sql")
-_SETTINGS = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin", "makefile")
+CODE = (".py", ".star", ".sh", ".r", ".sql")
+SETTINGS = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin", "makefile")
 _MAX_DIGESTED = 5_000
 _STATUS = ("--no-optional-locks", "status", "--porcelain=v2", "--branch", "--no-ahead-behind", "-unormal", ".")
 
@@ -39,7 +39,7 @@ def code_digest(folder: str, words: Sequence[str]) -> str:
         paths = git(folder, "ls-files", "-z").split("\0") if is_versioned(folder) else os.listdir(folder)
     except MesonError:
         paths = os.listdir(folder)
-    paths = sorted({it for it in [*paths, *words] if it.lower().endswith((*_CODE, *_SETTINGS))})
+    paths = sorted({it for it in [*paths, *words] if it.lower().endswith((*CODE, *SETTINGS))})
     digest = hashlib.sha256()
     for path in paths[:_MAX_DIGESTED]:
         with suppress(OSError, ValueError):
@@ -60,7 +60,7 @@ def _has_ignored_code(folder: str, code: Sequence[str]) -> bool:
 def of_workflow(bundle: Bundle, file: str) -> dict[str, str]:
     """Returns the tags of the workflow in `file`. The bundle contains that file only if a step needs it."""
     own = bundle.path_of(os.path.abspath(file)) if os.path.isfile(file) else None
-    return tags(bundle.root, [it for it in (own, *bundle.files) if it and it.lower().endswith(_CODE)])
+    return tags(bundle.root, [it for it in (own, *bundle.files) if it and it.lower().endswith(CODE)])
 
 
 def add_to(request: dict[str, Any], bundle: Bundle, file: str) -> None:

@@ -5,37 +5,50 @@ crates/executor/src/task/workdir/differences.rs compares them with what a script
 
 from __future__ import annotations
 
+import json
 import os
 import re
-import warnings
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from itertools import islice
 
 from .bundle import Bundle
 from .ignored import top_of
-from .memo import Memo
+from .outputs import Outputs
 
-_LIST = ".meson-unsent"
+_LIST = ".meson-unsent.json"
 # A folder with more unsent entries stands for all of them.
 _PER_FOLDER = 200
 _MAX_PATHS = 10_000
 _LARGE_BYTES = 10 << 20
-_NAMED = 5
-_IN_PLACE = "add --in-place to a command, or in_place=True to a Script"
-_NO_INPUT = re.compile(r"__pycache__|meson-files|node_modules|.*\.egg-info")
+# Repositories, environments and caches do not decide a result.
+_NO_INPUT = re.compile(
+    r"(.*/)?(\.git|__pycache__|meson-files|node_modules|[^/]*\.egg-info|\.python-version|\.ipynb_checkpoints"
+    r"|\.\w*cache|\.[^/]+/(cache|tmp)|\.tox|\.nox|\.pixi)"
+)
 _USUAL_OUTPUT = re.compile(r"(^|/)(\.\w*|build|dist|target|wandb|mlruns|multirun|runs|outputs?|\w*logs?)/")
 _LIKELY_INPUT = re.compile(r"(^|/)(data(sets?)?/|\.env$)|\.(csv|tsv|parquet|jsonl?|np[yz]|h5|ya?ml|toml|ini|cfg)$")
 
 
-class Unsent:
-    """Walks the project beside its bundle. `without` has the paths that scripts get in another way."""
+def _has_mark(folder: str) -> bool:
+    """Returns whether a folder is an environment or a cache."""
+    return any(os.path.exists(os.path.join(folder, it)) for it in ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"))
 
-    def __init__(self, bundle: Bundle, without: Collection[str]) -> None:
-        self._bundle = bundle
+
+class Unsent:
+    """Walks the project beside its bundle. `without` has the paths that scripts get in another way.
+
+    It leaves out what earlier runs of the `steps` have written. The files of another script may be their inputs.
+    """
+
+    def __init__(self, bundle: Bundle, without: Collection[str], steps: Collection[str]) -> None:
+        self._bundle, self._steps = bundle, steps
         # The files and folders that are missing as a whole, each with its content as far as it is listed.
         self._found: dict[str, list[str]] = {}
         self._room = _MAX_PATHS
+        self._outputs = Outputs(bundle.root)
+        # The folders with files of earlier runs.
+        self._written: set[str] = set()
         folders = {""}
         for path in [*bundle.files, *without]:
             while (path := path.rpartition("/")[0]) and f"{path}/" not in folders:
@@ -52,10 +65,11 @@ class Unsent:
         """The path of a folder ends with `/`."""
         with suppress(OSError), os.scandir(os.path.join(self._bundle.root, folder)) as entries:
             for it in entries:
-                is_folder = it.is_dir()
-                is_environment = is_folder and os.path.exists(os.path.join(it.path, "pyvenv.cfg"))
-                if it.name.isprintable() and not is_environment and not _NO_INPUT.fullmatch(it.name):
-                    yield f"{folder}{it.name}{'/' * is_folder}"
+                path, is_folder = folder + it.name, it.is_dir()
+                if self._outputs.writer(path) in self._steps:
+                    self._written.add(folder)
+                elif it.name.isprintable() and not _NO_INPUT.fullmatch(path) and not (is_folder and _has_mark(it.path)):
+                    yield path + "/" * is_folder
 
     def _content(self, path: str) -> list[str]:
         """Returns the files and empty folders in a small folder, and otherwise the path itself."""
@@ -69,7 +83,8 @@ class Unsent:
             if room < 0:
                 return [path]
             left += [it for it in names if it.endswith("/")]
-            found += [it for it in names if not it.endswith("/")] if names else [folder[:-1]]
+            found += [it for it in names if not it.endswith("/")]
+            found += [f"{folder}."] * (not names and folder not in self._written)
         return found
 
     def _above(self, top: str) -> Iterator[str]:
@@ -80,19 +95,11 @@ class Unsent:
             yield from (it for it in islice(self._entries(up), _PER_FOLDER) if it != f"{up}{own}/")
             up += "../"
 
-    def names(self) -> list[str]:
-        """Returns the missing files and folders, without empty folders and those of tools."""
-        return [
-            path
-            for path, content in sorted(self._found.items())
-            if content != [path[:-1]] and not re.search(r"(^|/)\.(?!env$)", path)
-        ]
-
     def likely_inputs(self) -> list[str]:
-        return [*filter(self._is_likely_input, self.names())]
+        return [it for it in sorted(self._found) if not re.search(r"(^|/)\.(?!env$)", it) and self._is_likely_input(it)]
 
     def _is_likely_input(self, path: str) -> bool:
-        content, size = self._found[path], 0
+        content, size = [it for it in self._found[path] if not it.endswith("/.")], 0
         if _USUAL_OUTPUT.search(path):
             return False
         for it in content:
@@ -100,24 +107,24 @@ class Unsent:
                 size += _LARGE_BYTES if it.endswith("/") else os.path.getsize(os.path.join(self._bundle.root, it))
         return size >= _LARGE_BYTES or any(map(_LIKELY_INPUT.search, content))
 
-    def send(self) -> None:
-        """Adds the list to the bundle, and warns about what can be known before the run."""
-        paths = [it for content in self._found.values() for it in content][:_MAX_PATHS]
-        top = top_of(self._bundle.root)
-        if top and top != os.path.realpath(self._bundle.root):
-            paths += self._above(top)
-            problem = f"the repository begins at {top}, but the copy has only {self._bundle.root}"
-            warnings.warn(f"{problem}; if it needs `..`, {_IN_PLACE}", stacklevel=1)
-        content = "".join(f"{it}\0" for it in [os.path.realpath(self._bundle.root), *sorted(paths)])
-        self._bundle.put(_LIST, content.encode(errors="replace"), "the list of unsent files")
-        if likely := self.likely_inputs():
-            shown = ", ".join(likely[:_NAMED]) + (f", and {len(likely) - _NAMED} more" if likely[_NAMED:] else "")
-            message = f"the copy will lack {shown}; to send an input, use --data, or {_IN_PLACE}"
-            memo = Memo(f"{self._bundle.root} unsent")
-            memo.get(shown, lambda: warnings.warn(message, stacklevel=1))
-            memo.save()
+    def send(self, is_declared: bool, is_command: bool) -> None:
+        """Adds the list to the bundle. `is_declared`: the user has asked for a copy, and so for one without them."""
+        root, top, is_private = os.path.realpath(self._bundle.root), top_of(self._bundle.root), self._is_private
+        lacking = {} if is_declared else {it: content for it, content in self._found.items() if not is_private(it)}
+        paths = [it for content in lacking.values() for it in content][:_MAX_PATHS]
+        paths += [it for it in self._above(top) if not is_private(it)] if top else []
+        inputs = [it for it in self.likely_inputs() if it in lacking]
+        fields = {"folder": root, "below_top": root[len(top or root) + 1 :], "paths": sorted(paths), "inputs": inputs}
+        flags = {"is_declared": is_declared, "is_command": is_command}
+        self._bundle.put(_LIST, json.dumps({**fields, **flags}).encode(), "the list of unsent files")
+
+    def _is_private(self, path: str) -> bool:
+        with suppress(OSError):
+            return self._bundle.private.has(os.path.normpath(os.path.join(self._bundle.root, path)))
+        return True
 
 
 def withdraw(bundle: Bundle) -> None:
-    """Removes the list. A submission with a key must have the same bundle each time, also after a new log."""
-    bundle.files.pop(_LIST, None)
+    """Empties the list. A submission with a key must have the same bundle each time, also after a new log."""
+    if _LIST in bundle.files:
+        bundle.put(_LIST, b"{}", "the list of unsent files")

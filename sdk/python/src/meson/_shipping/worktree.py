@@ -7,13 +7,13 @@ import stat
 import warnings
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import suppress
 
 from .. import MesonError
 from .._values import long
 from . import private
 from .bundle import _MAX_FILES, Bundle
 from .ignored import Rules
+from .stored_code import StoredCode
 
 _REMEDY = "add it to .gitignore; if the script reads it, name it in `data` (mesonctl run --data PATH)"
 
@@ -30,13 +30,20 @@ class Worktree(str):
     in_place: bool | None = False
     # Whether it is sent even then, so that the run shows its code.
     is_kept = False
+    # Whether the user has asked for a copy.
+    is_declared = False
+    # The name of its step. Empty: unknown.
+    step = ""
+    # Whether that runs in the real folder, so that only a retry gets the copy.
+    is_for_retry = False
+    # Whether its script is that of `mesonctl run -- COMMAND`.
+    is_command = False
 
 
-def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
+def add(bundle: Bundle, without: Sequence[str], for_retry_of: str) -> list[str]:
     """Adds the project to a bundle, and returns the paths. Refuses a large one before it reads a file."""
-    found = _project(bundle, "", without)
+    found = _project(bundle, "", without, StoredCode(bundle.root, for_retry_of) if for_retry_of else None)
     _warn_about_links(found)
-    _warn_about_empty_folders(bundle.root, found, without)
     return bundle.add_all(found, f"the project {bundle.root}")
 
 
@@ -52,10 +59,10 @@ def add_root(bundle: Bundle, file: str) -> list[str]:
     return bundle.add_all(_project(bundle, "" if path == "." else f"{path}/", ()), f"the project {bundle.root}")
 
 
-def _project(bundle: Bundle, prefix: str, without: Sequence[str]) -> list[_Found]:
+def _project(bundle: Bundle, prefix: str, without: Sequence[str], rules: Rules | None = None) -> list[_Found]:
     found = []
     skipped = tuple(f"{it}/" for it in without)
-    for file, path, status in _files(bundle, Rules(bundle.root), bundle.root, prefix, skipped, ()):
+    for file, path, status in _files(bundle, rules or Rules(bundle.root), bundle.root, prefix, skipped, ()):
         if path != path.encode(errors="replace").decode():
             raise MesonError(f"cannot send {path!r}: its name is not UTF-8; rename it, or add it to .gitignore")
         found.append((file, path, status))
@@ -131,25 +138,6 @@ def _warn_about_links(found: list[_Found]) -> None:
                 f"{path} and {other} are linked, but a script gets separate copies; if it changes one, use --in-place"
             )
             return warnings.warn(message, stacklevel=1)
-
-
-def _warn_about_empty_folders(root: str, found: list[_Found], without: Sequence[str]) -> None:
-    """Looks at the two upper levels."""
-    parents = {"", *(path.partition("/")[0] + "/" for _, path, _ in found if "/" in path)}
-    with suppress(OSError):
-        folders = [
-            parent + it.name
-            for parent in sorted(parents)
-            for it in os.scandir(os.path.join(root, parent))
-            if it.is_dir()
-        ]
-        for path in folders:
-            with os.scandir(os.path.join(root, path)) as entries:
-                if not next(entries, None) and path not in without and not path.startswith("."):
-                    message = (
-                        f"the empty folder {path} is not sent; if a script needs it, add a file like {path}/.gitkeep"
-                    )
-                    return warnings.warn(message, stacklevel=1)
 
 
 def _files(

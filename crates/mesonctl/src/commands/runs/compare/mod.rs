@@ -17,10 +17,11 @@ use crate::output::show;
 
 const SIDES: [&str; 2] = ["A", "B"];
 /// Meson adds these to a bundle. `.meson-modules` has code of the user.
-const INTERNAL: [&str; 4] = [
+const INTERNAL: [&str; 5] = [
     ".meson-calls",
     ".meson-path",
     ".meson-unsent",
+    ".meson-unsent.json",
     ".meson-unsent-named",
 ];
 
