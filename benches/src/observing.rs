@@ -1,4 +1,5 @@
 //! The cost of recording what attempts read: the same Python functions on executors with and without these records.
+//! `observed.py` measures the library that sees their files.
 
 use std::time::Duration;
 
@@ -40,5 +41,5 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
             goal,
         );
     }
-    Ok(())
+    crate::scripts::measure("observed", table, plan)
 }

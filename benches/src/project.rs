@@ -35,12 +35,12 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let before = stored_bytes(&dev)?;
     for project in &projects {
         run(Command::new("git").args(["init", "--quiet"]).arg(project))?;
-        edit_and_start(&dev, plan, project, 0, &[])?;
+        edit_and_start(&dev, plan, project, 0, &["--copy"])?;
     }
     let mut times: [Vec<Duration>; 2] = Default::default();
     for edit in 1..=EDITS {
         for (project, times) in projects.iter().zip(&mut times) {
-            times.push(edit_and_start(&dev, plan, project, edit, &[])?);
+            times.push(edit_and_start(&dev, plan, project, edit, &["--copy"])?);
         }
     }
     let [empty, large] = times.map(|mut it| quantile(&mut it, 0.5));
@@ -69,13 +69,18 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
 fn start_in_place(table: &mut Table, dev: &Dev, plan: &Plan, project: &Path) -> anyhow::Result<()> {
     run(Command::new("git").args(["init", "--quiet"]).arg(project))?;
     write_files(&project.join("data"), ((100_000.0 * plan.work) as u64, 10))?;
-    let start = |edit| edit_and_start(dev, plan, project, edit, &["--in-place"]);
-    let mut times = (0..EDITS).map(start).collect::<anyhow::Result<Vec<_>>>()?;
-    table.add(
-        "start in place beside 100,000 data files",
-        format!("{} ms", quantile(&mut times, 0.5).as_millis()),
-        "500 ms",
-    );
+    for (place, flags) in [
+        ("in place", &["--in-place"][..]),
+        ("in the real folder", &[]),
+    ] {
+        let start = |edit| edit_and_start(dev, plan, project, edit, flags);
+        let mut times = (0..EDITS).map(start).collect::<anyhow::Result<Vec<_>>>()?;
+        table.add(
+            format!("start {place} beside 100,000 data files"),
+            format!("{} ms", quantile(&mut times, 0.5).as_millis()),
+            "500 ms",
+        );
+    }
     Ok(())
 }
 

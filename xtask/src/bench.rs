@@ -104,7 +104,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         );
     }
     let _engine = names("torch").then(setup::docker).transpose()?;
-    if names("torch") {
+    if !selects || names("torch") || names("observing") {
         let programs = setup::conda("torch", &["python=3.12", "pytorch-cpu"], "torchrun")?;
         let programs = programs.context("the part `torch` needs micromamba")?;
         bench.env("MESON_TORCH", programs.parent().unwrap_or(&programs));
