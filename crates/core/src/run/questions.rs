@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::judge::{Site, Unseen};
+use super::judge::{OwnChanges, Site, Unseen};
 use super::key::RecordKey;
 use super::plan::Plan;
 use super::reads::Reads;
@@ -25,6 +25,7 @@ impl Questions {
     pub fn add_run(&mut self, plan: &Plan, records: &MemoryRecords) {
         let owner = header(records).map(|it| it.owner.clone());
         let owner = owner.unwrap_or_default();
+        self.may_ask |= OwnChanges::of_run(plan, records, false).has_unseen;
         for (key, record) in records.iter() {
             if let (RecordKey::Reads(at), Record::Reads(reads)) = (key, record)
                 && let Some(step) = plan.step(at.node).filter(|it| takes_over(it))

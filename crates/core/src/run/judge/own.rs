@@ -30,7 +30,7 @@ pub struct OwnChanges {
     left: BTreeMap<String, BTreeSet<String>>,
     removed: BTreeSet<String>,
     /// Whether the run may have changed other paths too.
-    has_unseen: bool,
+    pub(crate) has_unseen: bool,
     /// Whether it may have deleted other paths. A deletion has no time, so this would excuse each later one.
     may_remove: bool,
 }
