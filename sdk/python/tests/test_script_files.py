@@ -137,9 +137,9 @@ def test_small_text_file_with_a_secret_is_kept_only_by_name(project, code):
 def test_failure_keeps_files_and_names_ignored_paths(project):
     script = "import os; os.system('git init -q clone'); open('model', 'w').write('weights'); open('data/rows')"
     project.write({"train.py": script, ".gitignore": "a.log\n/data/\n", "a.log": "", "data/rows": ""})
-    id, done = run(project, "--", "python3", "train.py", code=1)
+    id, done = run(project, "--copy", "--", "python3", "train.py", code=1)
     assert 'File "train.py", line 1' in done.stdout and "leaving out clone/.git" in done.stdout
-    assert "they are ignored by git or private: data/, a.log; if the command needs one, add --data" in done.stderr
+    assert "ignored by git or private; if data/rows is one, send it with `data` or --data" in done.stderr
     assert fetch(project, id) == {"model": "weights"}
     assert "anyway, set --step to train" in project.error("mesonctl", "alias", "set", "failed@best", id)
 
@@ -199,8 +199,8 @@ SMALL_DISK = """
     mount -t tmpfs -o size=200m small $DATA/$PART
     $MESOND dev --data $DATA --agents 1 >$DATA.log 2>&1 &
     curl -fso /dev/null --noproxy '*' --retry 60 --retry-delay 1 --retry-all-errors $MESON_URL/readyz
-    timeout 60 $MESONCTL run -- sh -c 'echo new >model; rm rows; cat /dev/zero >big' >&2 || echo "exit code $?"
-    timeout 60 $MESONCTL run -- cat model 2>>$DATA.log
+    timeout 60 $MESONCTL run --copy -- sh -c 'echo new >model; rm rows; cat /dev/zero >big' >&2 || echo "exit code $?"
+    timeout 60 $MESONCTL run --copy -- cat model 2>>$DATA.log
 """
 
 
@@ -218,10 +218,11 @@ def test_script_that_fills_the_disk_fails_alone(project, part, tmp_path_factory)
     assert (done.stdout.splitlines()[:2], done.returncode) == (["exit code 1", "old"], 0), done.stderr
 
 
-def test_links_empty_folders_and_partial_data_are_named(project, tmp_path):
+def test_empty_folders_exist_and_links_and_partial_data_are_named(project, tmp_path):
     project.write({"a.txt": "a", "data/raw": "raw", ".gitignore": "data\n"})
     (tmp_path / "b.txt").symlink_to("a.txt")
     (tmp_path / "models").mkdir()
-    id, printed = start(project, ' sh("first", "cp data/raw data/new", data=["data"])(); sh("second", "ls data")()')
-    assert "are linked" in printed and "empty folder models" in printed
+    first = 'sh("first", "cp data/raw data/new; test -d models", data=["data"])()'
+    id, printed = start(project, f' {first}; sh("second", "ls data")()')
+    assert "are linked" in printed
     assert "data has only the files that earlier scripts have written" in log(project, id, "second")

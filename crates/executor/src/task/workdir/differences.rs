@@ -63,6 +63,8 @@ pub(super) struct Differences {
     listed: BTreeSet<String>,
     /// Missed paths in a folder whose content is unknown. They count unless the script creates them.
     unclear: BTreeSet<String>,
+    /// Missed paths that are no difference, but can explain an error.
+    missed: BTreeSet<String>,
     /// The unsent files to which it has appended. Only a read misses their old content.
     appended: BTreeSet<String>,
     /// What it has written by the absolute path of the real folder, and so does not find in the copy.
@@ -144,6 +146,7 @@ impl Differences {
             listed,
             unclear,
             appended,
+            missed: BTreeSet::new(),
             in_real_folder,
             outside: BTreeSet::new(),
             has_missed_other_copy: false,
@@ -226,6 +229,7 @@ impl Differences {
             {
                 add(&mut self.lacked, &path)
             }
+            kind::MISSED if is_inside(Path::new(&path)) => add(&mut self.missed, &path),
             kind::LISTED if !self.unlisted(&path).is_empty() => add(&mut self.listed, &path),
             kind::REMOVED if !path.starts_with("../") => {
                 let stays = |it: &String| below(it, &path).is_none();
@@ -449,6 +453,16 @@ impl Differences {
             let command = self.command(vec![".git"], &[], &[]);
             return Some(format!(
                 "a copy has no .git; to send it with its history and its settings, run `{command}`"
+            ));
+        }
+        let may_be_unsent = |it: &&String| match Path::new(&self.unsent.folder).is_dir() {
+            true => self.is_real_file(it) && !self.had.contains(*it),
+            false => self.unsent.is_declared,
+        };
+        let named = self.missed.iter().filter(|it| error.contains(*it));
+        if let Some(path) = named.filter(may_be_unsent).max_by_key(|it| it.len()) {
+            return Some(format!(
+                "a copy lacks the files that are ignored by git or private; if {path} is one, send it with `data` or --data"
             ));
         }
         let cause = match () {
