@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::{
     client::{Client, FOUNDERS},
     node::Request,
-    steps::digest,
+    steps::{PASSWORD, digest},
     world::World,
 };
 
@@ -87,7 +87,7 @@ async fn prepare(client: Client) -> Result<()> {
         |engine: Engine| async move { engine.cluster().shards[0].leader == Some(FOUNDERS) };
     client.insist(is_far).await;
     let store = |engine: Engine| async move {
-        let (value, owner) = (Secret::from("a password"), Owner::default());
+        let (value, owner) = (Secret::from(PASSWORD), Owner::default());
         engine.set_secret("key", &value, &owner, "").await?;
         engine.put_bundle(&digest(CODE), Bytes::from(CODE)).await
     };

@@ -3,10 +3,10 @@
 use meson_core::{
     expression::ArtifactRef,
     ids::TaskId,
-    run::{Failure, FailureClass, LaunchKind, LaunchSpec, Reads},
+    run::{Failure, FailureClass, LaunchKind, LaunchSpec, Reads, reads::Extent},
     units::Bytes,
 };
-use meson_protocol::task::{TaskResult, Usage};
+use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use meson_protocol::token::Secret;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -31,12 +31,21 @@ pub(super) struct Execution {
     pub(super) concurrent: Vec<TaskId>,
 }
 
+/// The value that a process with secrets reports to have got.
+pub(super) const PASSWORD: &str = "a password";
+
 /// Returns the record of an attempt. Some iterations share one, and some have none.
-fn reads(task: &TaskId) -> Option<Reads> {
+fn reads(payload: &TaskPayload) -> Option<Reads> {
+    let (task, uses_secrets) = (&payload.spec.task, payload.spec.uses_secrets);
+    let key = payload.name_key.iter().filter(|_| uses_secrets);
     let kind = task.to_string().bytes().map(usize::from).sum::<usize>() % 4;
-    let mut reads = Reads::default();
+    let mut reads = Reads {
+        extent: Extent::Whole,
+        secrets: key.map(|it| it.digest(PASSWORD)).collect(),
+        ..Reads::default()
+    };
     reads.files.add(&format!("{kind}.csv"));
-    (kind > 0).then_some(reads)
+    (kind > 0 || uses_secrets).then_some(reads)
 }
 
 impl Process {
@@ -45,7 +54,8 @@ impl Process {
     /// * It lasts as long as the `sleep` in its command.
     /// * It fails if the parameter `fails` is true, and uses as many MiB as the parameter `mib`.
     /// * The output `by` is the id of its task, and `large` repeats it. Its artifacts have the [`digest`] of its run.
-    pub(super) fn of(spec: &LaunchSpec) -> Self {
+    pub(super) fn of(payload: &TaskPayload) -> Self {
+        let spec = &payload.spec;
         let task = spec.task.clone();
         let ms = 1 + sleep_ms(&spec.kind).unwrap_or_default();
         let fails = spec.params.get("fails") == Some(&json!(true))
@@ -64,7 +74,7 @@ impl Process {
         let mib = spec.params.get("mib").and_then(Value::as_u64);
         let result = TaskResult {
             late_log: None,
-            reads: reads(&task).map(Box::new),
+            reads: reads(payload).map(Box::new),
             entered_at: None,
             attempt: None,
             outputs: outputs.chain(artifacts).collect(),

@@ -754,7 +754,7 @@ impl Mesos {
 
     /// Starts the process of a task.
     fn run(&mut self, number: usize, id: &ContainerId, task: MesosTaskId, payload: &TaskPayload) {
-        let mut process = Process::of(&payload.spec);
+        let mut process = Process::of(payload);
         process.result.entered_at =
             meson_protocol::token::ClusterSecret::entered_at(payload.token.expose());
         let outcome = Outcome::Completed(Box::new(process.result.clone()));
