@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use meson_tests::find_step;
+use meson_tests::{find_step, text};
 
 use super::site::Site;
 
@@ -22,14 +22,24 @@ pub(super) fn chain_continues(site: &Site) {
     let ended = site.succeeds(failed);
     assert_eq!(find_step(&ended, "prepare").unwrap()["attempts"], 1);
 
-    let continue_with = |file: &str, content: &str| {
-        fs::write(site.path("chain").join(file), content).unwrap();
-        let command = ["run", "pipeline.py", "--from", failed];
+    let continue_with = |flags: &[&str]| {
+        let command = [&["run", "pipeline.py", "--from", failed], flags].concat();
         site.mesonctl_in("chain", &command).trim().to_owned()
     };
-    // The record of `prepare` has only the second of these files.
-    let unread = continue_with("rate.txt", "low\n");
-    let read = continue_with("rows.csv", "3,4\n");
+    // The record of `prepare` has only the second of these files, so the first one is no change.
+    fs::write(site.path("chain/rate.txt"), "low\n").unwrap();
+    let unread = match site.has_unseen_scripts() {
+        true => {
+            let file = site.path("chain/pipeline.py");
+            let command = ["run", file.to_str().unwrap(), "--from", failed];
+            let refusal = text(&site.mesonctl_as(site.admin(), &command));
+            assert!(refusal.contains("step prepare is in doubt"), "{refusal}");
+            continue_with(&["--reuse", "prepare"])
+        }
+        false => continue_with(&[]),
+    };
+    fs::write(site.path("chain/rows.csv"), "3,4\n").unwrap();
+    let read = continue_with(&[]);
     site.assert_reused(&site.succeeds(&unread), "prepare", "chain failed");
     site.succeeds(&read);
 

@@ -161,7 +161,10 @@ fn automation_continues(site: &Site) {
     let run = site.json(&["run", "report@1"]);
     let run = run["id"].as_str().unwrap();
     let report = site.succeeds(run);
-    assert_eq!(find_step(&report, "prepare").unwrap()["state"], "memoized");
+    match site.has_unseen_scripts() {
+        true => site.assert_doubted(&report, "prepare"),
+        false => assert_eq!(find_step(&report, "prepare").unwrap()["state"], "memoized"),
+    }
     assert_eq!(site.mesonctl(&["logs", run, "write"]), "16 characters\n");
     site.mesonctl(&["signal", "go"]);
     // Five are recorded. The new run, its artifact and the signal start one each.

@@ -41,8 +41,10 @@ pub(super) fn commands_continue(site: &Site) {
     );
 
     let failed = site.run("command failed");
-    let command =
-        format!("run --detach --from {failed} --checkpoint out --data rows.csv -- sh resume.sh");
+    let answer = " --reuse resume".repeat(site.has_unseen_scripts().into());
+    let command = format!(
+        "run --detach --from {failed}{answer} --checkpoint out --data rows.csv -- sh resume.sh"
+    );
     let continued = site.mesonctl_in("project", &Vec::from_iter(command.split(' ')));
     assert_eq!(model(site, continued.trim()), "saved\n1,2\n");
     site.mesonctl(&["retry", failed]);

@@ -48,7 +48,10 @@ pub(super) fn data_stays_confined(site: &Site) {
     assert_eq!(start("once")["id"], site.run("confined"));
     let started = start("twice");
     let run = started["id"].as_str().unwrap();
-    site.assert_reused(&site.succeeds(run), "admit", "confined");
+    match site.has_unseen_scripts() {
+        true => site.assert_doubted(&site.succeeds(run), "admit"),
+        false => site.assert_reused(&site.succeeds(run), "admit", "confined"),
+    }
     assert_eq!(site.mesonctl(&["logs", run, "read"]), CONFINED);
     assert!(has_confined_data(site, "store-us") && !has_confined_data(site, "store"));
 }

@@ -381,13 +381,27 @@ impl Site {
 
     /// Fails unless all iterations of a step have the result of the recorded run with this label.
     pub(super) fn assert_reused(&self, status: &Value, step: &str, label: &str) {
+        let reused = format!("reused from run {}", self.run(label));
+        self.assert_searches_end_with(status, step, &reused);
+    }
+
+    /// Returns whether the records of the release say that it has not seen the outside files of shell scripts.
+    pub(super) fn has_unseen_scripts(&self) -> bool {
+        ["0.5.0", "0.6.0"].contains(&self.release.as_str())
+    }
+
+    /// Fails unless the cache has found the recorded result of a step, and has repeated it because of such a record.
+    pub(super) fn assert_doubted(&self, status: &Value, step: &str) {
+        self.assert_searches_end_with(status, step, "give it `observe=False`");
+    }
+
+    fn assert_searches_end_with(&self, status: &Value, step: &str, end: &str) {
         let history = self.json(&["history", status["id"].as_str().unwrap()]);
         let events = history.as_array().unwrap().iter();
         let searches = events.filter(|it| it["step"] == step && it["kind"] == "result_searched");
         let found = Vec::from_iter(searches.map(|it| it["text"].as_str().unwrap()));
-        let reused = format!("reused from run {}", self.run(label));
-        let is_reused = !found.is_empty() && found.iter().all(|it| it.ends_with(&reused));
-        assert!(is_reused, "{step}: {found:?}");
+        let is_met = !found.is_empty() && found.iter().all(|it| it.ends_with(end));
+        assert!(is_met, "{step}: {found:?}");
     }
 
     /// Waits for the end of a run, and returns its status.
