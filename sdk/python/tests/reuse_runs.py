@@ -187,6 +187,9 @@ def _answer(copy: Copy, way: str, failed: meson.Run, question: str) -> Outcome:
     case = copy.case
     changes = case.changes(case.retried if way == "retry" else case.after)
     stale = {it.name for source in changes for it in case.readers(source)}
+    if case.lease:
+        # The release has removed its folder.
+        stale.add("acquire")
     asked = dict.fromkeys(re.findall(r"--reuse (\w+)", question))
     repeat = [it for it in asked if re.match(r"step\d+|\w+", it)[0] in stale]
     reuse = [it for it in asked if not repeat or it < repeat[0]]

@@ -108,8 +108,11 @@ class Referee:
     def _may_ask(self) -> bool:
         case = self.case
         has_edited_table = any(it.name == "own table" for it in case.changes(self.state))
-        has_alert = bool(case.alert and not case.alert.is_declared) and self.way == "retry"
-        return has_edited_table or has_alert or case.failure == "missing table"
+        has_alert = bool(case.alert and not case.alert.is_declared)
+        # No call has returned this argument of the release, so its reach is unknown.
+        has_computed_lease = bool(case.lease and "dirname" in case.lease.released)
+        has_unknown_cleanup = (has_alert or has_computed_lease) and self.way == "retry"
+        return has_edited_table or has_unknown_cleanup or case.failure == "missing table"
 
     def _reasons(self, name: str) -> list[str]:
         """Returns the messages that name a step, except those about its reuse."""

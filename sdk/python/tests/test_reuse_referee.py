@@ -57,6 +57,8 @@ APART_SEEDS = [
 ]
 WAYS = ("retry", "from", "cache")
 MAX_NEEDLESS_SHARE = 0.05
+# With fewer unaffected steps, a single project could exceed that share.
+MIN_SAMPLE = 200
 
 # Uses the parts of the package that the projects use.
 WARM_UP = """
@@ -151,7 +153,8 @@ def totals(pytestconfig):
         for place, it in places.items():
             print(f"\n{place}: {it}")
     for place, it in places.items():
-        if "MESON_SEEDS" not in os.environ:
+        is_usual_sample = place == "one machine" and "MESON_SEEDS" not in os.environ
+        if is_usual_sample or it.total(UNAFFECTED) >= MIN_SAMPLE:
             assert it.needless_share < MAX_NEEDLESS_SHARE, f"too many needless repeats on {place}"
 
 
