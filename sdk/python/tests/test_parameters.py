@@ -65,10 +65,10 @@ def test_cached_step_notices_new_content_of_a_returned_place(flow, is_dynamic, h
             (out / "rows").write_text(rows)
             return {held}
 
-        @step(cache=True)
+        # Without a record of the file, only the value of `held` can tell of its content.
+        @step(cache=True, observe=False)
         def count(held):
             note("count")
-            # Meson cannot see what another program reads.
             return subprocess.check_output(["cat", f"{{getattr(held, 'out', held)}}/rows"], text=True)
 
         @workflow(dynamic={is_dynamic})

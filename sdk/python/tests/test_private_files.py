@@ -70,7 +70,7 @@ GIVEN = '"${{ params.given }}"'
         (["flow.star", "-p", "given=1"], '"data"', '["data", "data/deploy"]', ["deploy"]),
         (["flow.py"], 'pathlib.Path("data")', "[]", []),
         (["flow.star", "-p", "given=@data"], GIVEN, "[]", []),
-        (["--data=data", "--data=data/deploy", "--", "sh", "-c", LIST, "sh", "data"], "", "[]", ["deploy"]),
+        (["--copy", "--data=data", "--data=data/deploy", "--", "sh", "-c", LIST, "sh", "data"], "", "[]", ["deploy"]),
     ],
     ids=["files", "language", "path", "parameter", "data"],
 )
@@ -95,7 +95,7 @@ def test_folder_is_sent_without_private_files(
         (["flow.py"], '"."', "[pathlib.Path(__file__).parent]"),
         (["flow.py"], 'pathlib.Path("src/..")', "[]"),
         (["flow.star", "-p", "given=@."], GIVEN, "[]"),
-        (["--", "sh", "-c", LIST, "sh", "."], "", "[]"),
+        (["--copy", "--", "sh", "-c", LIST, "sh", "."], "", "[]"),
     ],
     ids=["files", "path", "parameter", "command"],
 )

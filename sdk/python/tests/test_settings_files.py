@@ -30,16 +30,16 @@ def is_in_place(folder: Path, content: bytes) -> bool:
     ("text", "expected"),
     [
         (SETTING, True),
-        (f'[project]\ndescription = """\n{SETTING}"""\n', False),
+        (f'[project]\ndescription = """\n{SETTING}"""\n', None),
         ("[tool]\nmeson = { in-place = true }\n", True),
         ("tool.'meson'.in_place = true\n", True),
         ('[tool.meson]\n"in-place" = false\n[tool.meson-python]\nin-place = true\n', False),
-        ("[tool.other]\nthis is not TOML\n", False),
+        ("[tool.other]\nthis is not TOML\n", None),
     ],
 )
-def test_in_place_follows_the_rules_of_toml(tmp_path: Path, text: str, expected: bool) -> None:
+def test_in_place_follows_the_rules_of_toml(tmp_path: Path, text: str, expected: bool | None) -> None:
     for encoding in ("utf-8", "utf-8-sig", "utf-16", "cp1252"):
-        assert is_in_place(tmp_path, f"# café\n{text}".replace("\n", "\r\n").encode(encoding)) == expected
+        assert is_in_place(tmp_path, f"# café\n{text}".replace("\n", "\r\n").encode(encoding)) is expected
 
 
 @pytest.mark.parametrize(

@@ -79,7 +79,8 @@ def test_linux_wheel_runs_the_quick_start_behind_a_proxy(tmp_path):
     (work / "uv.star").write_text(WITH_PACKAGES)
     script = 'ip link set lo up; python3 "$0"; meson-executor --help; mesonctl local start; mesonctl run uv.star --wait'
     # A run above the data of the coordinator does not get it.
-    script += "; cd ~/.local; test -e share/meson/local/secret; mesonctl run -- test ! -e share/meson/local/secret"
+    script += "; cd ~/.local; test -e share/meson/local/secret"
+    script += "; mesonctl run --copy -- test ! -e share/meson/local/secret"
     output = succeed(*isolated, "sh", "-ec", script, TESTS / "quickstart.py", cwd=work, env=env)
     assert "Hello, Ada!" in output
     assert f"stopped; your runs are still in {tmp_path}" in output

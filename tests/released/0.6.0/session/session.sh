@@ -170,7 +170,7 @@ grep -q fast champion/model.txt
 
 # Each of these commands appends a line to the real folder, or to its copy.
 with_lines() { name=$1; shift; (cd project && mesonctl run --json --name lines "$@" -- sh -c 'echo line >> lines') > "$name.json"; }
-with_lines run-promote --promote lines@champion
+with_lines run-promote --copy --promote lines@champion
 mesonctl fetch lines@champion --to promoted >&2
 grep -q line promoted/lines
 with_lines run-in-place --in-place
