@@ -11,6 +11,11 @@ use super::site::Site;
 pub(super) fn waiting_runs_take_over(site: &Site) {
     let run = site.run("continuing");
     site.mesonctl(&["approve", run, "review"]);
+    if site.has_unseen_functions() {
+        let error = site.ended(run)["error"].to_string();
+        assert!(error.contains("step prepare is in doubt"), "{error}");
+        return;
+    }
     let ended = site.succeeds(run);
     site.assert_reused(&ended, "prepare", "broken");
     assert_eq!(result(&ended, "train"), "found 2 epochs", "{ended:#}");

@@ -62,7 +62,10 @@ pub(super) fn journals_are_replayed(site: &Site) {
 pub(super) fn cached_results_are_reused(site: &Site) {
     for (workflow, last) in [("cached", "read"), ("cached_calls", "workflow")] {
         let ended = site.succeeds(site.mesonctl(&["run", workflow]).trim());
-        site.assert_reused(&ended, "prepare", workflow);
+        match site.has_unseen_functions() {
+            true => site.assert_doubted(&ended, "prepare"),
+            false => site.assert_reused(&ended, "prepare", workflow),
+        }
         assert_eq!(result(&ended, last), "Model(shape=(17, 1))", "{ended:#}");
     }
 }

@@ -390,6 +390,11 @@ impl Site {
         ["0.5.0", "0.6.0"].contains(&self.release.as_str())
     }
 
+    /// Returns the same for Python functions.
+    pub(super) fn has_unseen_functions(&self) -> bool {
+        self.release == "0.5.0"
+    }
+
     /// Fails unless the cache has found the recorded result of a step, and has repeated it because of such a record.
     pub(super) fn assert_doubted(&self, status: &Value, step: &str) {
         self.assert_searches_end_with(status, step, "give it `observe=False`");
