@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::judge::{OwnChanges, Site, Unseen};
+use super::judge::Site;
 use super::key::RecordKey;
 use super::plan::Plan;
 use super::reads::Reads;
@@ -17,22 +17,17 @@ pub struct Questions {
     pub shells: BTreeSet<String>,
     /// Each site has at least one.
     pub paths: BTreeMap<Site, BTreeSet<String>>,
-    /// Whether the user may have to decide about the work of a step.
-    pub may_ask: bool,
 }
 
 impl Questions {
     pub fn add_run(&mut self, plan: &Plan, records: &MemoryRecords) {
         let owner = header(records).map(|it| it.owner.clone());
         let owner = owner.unwrap_or_default();
-        self.may_ask |= OwnChanges::of_run(plan, records, false).has_unseen;
         for (key, record) in records.iter() {
             if let (RecordKey::Reads(at), Record::Reads(reads)) = (key, record)
                 && let Some(step) = plan.step(at.node).filter(|it| takes_over(it))
             {
                 self.add(&Site::of(plan, step, &owner), reads, step.cache.is_some());
-                self.may_ask |=
-                    Unseen::of(step).doubt(reads).is_some() || !reads.changed.is_empty();
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use meson_core::ids::RunId;
-use meson_core::run::judge::{Question, Sight, Sights, Site};
+use meson_core::run::judge::{Question, Sight, Sights, Site, may_doubt};
 use meson_core::run::outdated::Retry;
 use meson_core::run::preview::{self, Verdicts};
 use meson_core::run::{Input, Questions};
@@ -180,10 +180,10 @@ impl Engine {
             residency: plan.definition().residency.clone(),
         };
         let (mut all, bundle) = (open.load(&self.node).await?, header.bundle.as_deref());
-        let mut questions = present::questions(&all);
-        if asker == Asker::Admission && !questions.may_ask {
+        if asker == Asker::Admission && !all.iter().any(|it| may_doubt(it.plan(), it.records())) {
             return Ok(Verdicts::default());
         }
+        let mut questions = present::questions(&all);
         let shells = std::mem::take(&mut questions.shells);
         let mut sights = self.look(run.clone(), questions).await?;
         // The run itself waits longer for a check.

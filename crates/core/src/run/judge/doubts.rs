@@ -1,7 +1,10 @@
 //! Work that may be wrong, although no change is certain. Neither keeping nor repeating it is safe, so the user decides.
 
+use super::OwnChanges;
 use crate::definition::{Batching, Program, Step, StepKind};
+use crate::run::plan::Plan;
 use crate::run::reads::{Extent, Reads};
+use crate::run::records::MemoryRecords;
 
 /// A refusal explains this many steps.
 const EXPLAINED: usize = 3;
@@ -52,6 +55,15 @@ impl Unseen {
             "{reader} may have read outside files that Meson has not seen"
         ))
     }
+}
+
+/// Returns false if no work of a run can be in doubt, whatever has changed since.
+///
+/// Each doubt needs a record that lacks something, or a file that the run has written.
+#[must_use]
+pub fn may_doubt(plan: &Plan, records: &MemoryRecords) -> bool {
+    let own = OwnChanges::of_run(plan, records, false);
+    own.has_unseen || own.has_written()
 }
 
 /// What the user must decide.

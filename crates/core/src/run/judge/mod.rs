@@ -23,7 +23,7 @@ mod present;
 mod site;
 
 pub use self::cached::{Cached, Provenance};
-pub use self::doubts::{Question, Unseen};
+pub use self::doubts::{Question, Unseen, may_doubt};
 pub use self::own::OwnChanges;
 pub use self::present::{Change, Files, Present, Subject};
 pub use self::site::{Sight, Sights, Site, Stamp};

@@ -30,7 +30,7 @@ pub struct OwnChanges {
     left: BTreeMap<String, BTreeSet<String>>,
     removed: BTreeSet<String>,
     /// Whether the run may have changed other paths too.
-    pub(crate) has_unseen: bool,
+    pub(super) has_unseen: bool,
     /// Whether it may have deleted other paths. A deletion has no time, so this would excuse each later one.
     may_remove: bool,
 }
@@ -101,6 +101,10 @@ impl OwnChanges {
             _ if self.has_unseen || left.is_some() => Author::Unclear,
             _ => Author::Other,
         }
+    }
+
+    pub(super) fn has_written(&self) -> bool {
+        !self.left.is_empty()
     }
 
     fn has_removed(&self, path: &str) -> bool {
