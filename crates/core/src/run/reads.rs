@@ -1,5 +1,6 @@
 //! What an attempt has read besides its inputs. The executor reports it, and the [judge](mod@super::judge) compares it with the present.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -157,9 +158,10 @@ impl Reads {
     }
 
     /// Returns what a run stores if its definition has this format. A replica of release 0.6 can hold format 1.
-    pub(super) fn in_format(&self, format: u16) -> Self {
-        let mut reads = self.clone();
+    pub(super) fn in_format(&self, format: u16) -> Cow<'_, Self> {
+        let mut reads = Cow::Borrowed(self);
         if format == FORMAT_1 {
+            let reads = reads.to_mut();
             (reads.unseen, reads.secrets) = Default::default();
         }
         reads

@@ -48,7 +48,7 @@ impl Transition<'_> {
     pub(super) fn observe(&mut self, instance: &Instance, reads: Option<&Reads>) {
         let stored = reads.map(|it| it.in_format(self.plan.definition().format));
         let (reads, step) = (
-            stored.as_ref(),
+            stored.as_deref(),
             Instance::new(instance.node, IterPath::default()),
         );
         let usual = match (stored_reads(&self.records, &step), reads) {

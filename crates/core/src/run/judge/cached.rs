@@ -75,7 +75,7 @@ impl Cached {
     /// Returns what to store with a result of this run.
     #[must_use]
     pub fn provenance(&self, reads: Option<&Reads>) -> Provenance {
-        let reads = reads.map_or_else(Reads::unknown, |it| it.in_format(self.format));
+        let reads = reads.map_or_else(Reads::unknown, |it| it.in_format(self.format).into_owned());
         Provenance {
             bundle: self.header.bundle.clone(),
             parameters: self.parameters(&reads, None),
