@@ -38,6 +38,9 @@ pub const UNSENT: u8 = b'k';
 /// It is not written. The process continues with the log at this path, or with none.
 pub const SWITCH: u8 = b'@';
 
+/// A folder with more used entries stands for all of them, as a [`TREE`].
+pub const PER_FOLDER: usize = 32;
+
 /// The names beside the log that Meson uses itself. They get no entries, unless the program reaches them with `..`.
 pub const OWN_NAMES: [&str; 14] = [
     "calls",

@@ -8,8 +8,6 @@ use super::text::{MAX_PATH, Text, after, bytes, folder_of};
 use crate::entry::{self, CLIMBED, CREATED, FOUND, MADE, MISSED, PACKAGE, READ, TREE, UPDATED};
 use crate::sys::{AT_FDCWD, Status};
 
-/// A folder with more used entries stands for all of them.
-const PER_FOLDER: u64 = 32;
 // The further kinds of keys.
 const IS_COUNTED: u8 = 1;
 const ENTRIES: u8 = 2;
@@ -121,7 +119,7 @@ unsafe fn read(kind: u8, path: &[u8]) -> Scope {
         if Key::new(IS_COUNTED).with(inner).add() > 1 {
             break;
         }
-        if Key::new(ENTRIES).with(folder).add() > PER_FOLDER {
+        if Key::new(ENTRIES).with(folder).add() > entry::PER_FOLDER as u64 {
             Key::new(TREE).with(folder).add();
             log::write(TREE, b"", folder);
         }

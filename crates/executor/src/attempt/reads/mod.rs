@@ -31,7 +31,7 @@ pub use self::log::{Entry, Log, entries};
 pub use self::opened::Watcher;
 use self::report::Report;
 use self::seen::Seen;
-pub use self::seen::below;
+pub use self::seen::{below, folders_of};
 use super::layout::Layout;
 
 /// What the executor knows about an attempt without observing it.

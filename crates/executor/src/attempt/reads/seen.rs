@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use meson_core::run::reads::{MAX_ENTRIES, MAX_OUTSIDE, Paths, Reads};
-use meson_observer::entry as kind;
+use meson_observer::entry::{self as kind, PER_FOLDER};
 use meson_protocol::shell;
 
 use super::Setting;
 use super::log::Entry;
 
-/// In a long list, a folder with more entries stands for all of them.
-const PER_FOLDER: usize = 32;
 const MAX_PATHS: usize = 20_000;
 /// The limit for each kind of change. They are only samples.
 const MAX_CHANGES: usize = 1_000;
@@ -58,11 +56,14 @@ pub fn below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
     }
 }
 
+/// Returns each start of a path that ends with a slash, the shortest first.
+pub fn folders_of(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(end, _)| &path[..=end])
+}
+
+/// Leaves out the root, and the folder or tree itself.
 fn folders_around(path: &str) -> impl Iterator<Item = &str> {
-    let path = path.trim_end_matches("**").trim_end_matches('/');
-    path.match_indices('/')
-        .skip(1)
-        .map(|(end, _)| &path[..=end])
+    folders_of(path.trim_end_matches("**").trim_end_matches('/')).skip(1)
 }
 
 impl Seen {

@@ -14,7 +14,7 @@ use std::{fs, io};
 use meson_observer::entry as kind;
 use meson_protocol::stamps;
 
-use super::differences::kept_name;
+use super::differences::{kept_name, some_of};
 use super::written::{self, Files};
 use crate::attempt::reads::Entry;
 
@@ -39,12 +39,11 @@ pub(super) struct Authorship {
 }
 
 /// The files of a command that has ended.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Authored {
     pub(super) files: Files,
-    /// Another program has changed these afterwards.
-    pub(super) replaced: BTreeSet<String>,
-    pub(super) too_large: BTreeSet<String>,
+    /// The warnings about those that are missing.
+    pub(super) gaps: Vec<String>,
 }
 
 fn top_of(name: &Path) -> &Path {
@@ -223,27 +222,17 @@ impl Authorship {
         }
     }
 
-    /// Returns the files to store. `room` is the free space for them.
-    pub(super) fn finish(&self, room: u64) -> Authored {
+    /// Returns the files to store. `room` is the free space for them, and `unseen` a program without the observer.
+    pub(super) fn finish(&self, room: u64, unseen: Option<&str>) -> Authored {
         let is_wanted = |name: &Path| {
             self.keep
                 .iter()
                 .any(|it| name.starts_with(it) || it.starts_with(name))
         };
         let crowded = self.crowded.iter().filter(|it| is_wanted(it));
-        let mut found = Authored {
-            too_large: crowded
-                .map(|it| {
-                    format!(
-                        "{}/",
-                        it.file_name()
-                            .map_or(".".as_ref(), |_| it.as_path())
-                            .display()
-                    )
-                })
-                .collect(),
-            ..Authored::default()
-        };
+        let crowded = crowded.map(|it| it.file_name().map_or(Path::new("."), |_| it));
+        let mut too_large = BTreeSet::from_iter(crowded.map(|it| format!("{}/", it.display())));
+        let (mut files, mut replaced) = (Files::new(), BTreeSet::new());
         let mut environments = BTreeMap::<&Path, bool>::new();
         for (name, left) in self.closed.iter().filter(|it| is_wanted(it.0)) {
             let mut around = name
@@ -262,9 +251,9 @@ impl Authorship {
                 .and_then(|it| written::Entry::of(left.path.clone(), &it))
             {
                 Ok(now) if now.has_other_content(left) => {
-                    found.replaced.insert(name.display().to_string());
+                    replaced.insert(name.display().to_string());
                 }
-                Ok(now) => drop(found.files.insert(kept_name(name), now)),
+                Ok(now) => drop(files.insert(kept_name(name), now)),
                 Err(_) => {}
             }
         }
@@ -273,17 +262,32 @@ impl Authorship {
         } else {
             u64::MAX
         });
-        let mut sizes = Vec::from_iter(found.files.iter().map(|it| (it.1.bytes, it.0.clone())));
+        let mut sizes = Vec::from_iter(files.iter().map(|it| (it.1.bytes, it.0.clone())));
         sizes.sort();
         let mut total = 0_u64;
         for (bytes, name) in sizes {
             total = total.saturating_add(bytes);
             if total > room {
-                found.files.remove(&name);
-                found.too_large.insert(name.display().to_string());
+                files.remove(&name);
+                too_large.insert(name.display().to_string());
             }
         }
-        found
+        let mut gaps = Vec::from_iter(unseen.filter(|_| self.keeps_all()).map(|program| {
+            format!("has started {program}, so Meson cannot see which files it has written; to store them, name them with --keep")
+        }));
+        for (names, cause) in [
+            (replaced, "another program has changed since"),
+            (
+                too_large,
+                "are too many or too large; to store a part, name it with --keep",
+            ),
+        ] {
+            let names = some_of(&names);
+            gaps.extend((!names.is_empty()).then(|| {
+                format!("has written files that are not stored ({names}), which {cause}")
+            }));
+        }
+        Authored { files, gaps }
     }
 
     /// Adds its files to the list of the user, so that a later copy need not have them.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::sys::statvfs::statvfs;
 
 use super::authorship::Authorship;
-use super::differences::{Differences, some_of};
+use super::differences::Differences;
 use super::{Workdir, warn};
 use crate::attempt::reads::{Setting, entries};
 use crate::failure::TaskFailure;
@@ -43,7 +43,7 @@ impl Workdir {
             match &mut *follower {
                 Follower::Copy(it) => {
                     it.add(entries(&news), is_last);
-                    (it.lack().is_some(), !news.is_empty())
+                    (it.must_stop(), !news.is_empty())
                 }
                 Follower::RealFolder(it) => {
                     it.add(entries(&news), is_last);
@@ -111,54 +111,24 @@ impl Workdir {
             self.outputs.get().cloned(),
             attempt.payload.spec.task.step.clone(),
         );
-        let (started, is_unseen) = (
-            (setting.started_at.0 / 1_000).cast_signed(),
-            unseen.is_some(),
-        );
+        let started = (setting.started_at.0 / 1_000).cast_signed();
+        let is_by_ticket = self.is_by_ticket();
         let concluded = blocking(move || match &mut *lock(&follower) {
-            Follower::Copy(it) => Err(it.inputs()),
+            Follower::Copy(it) => (None, Vec::from_iter(it.unseen_need(unseen.as_deref()))),
             Follower::RealFolder(it) => {
-                if is_unseen {
+                if unseen.is_some() {
                     it.add_unseen(started);
                 }
                 if let Some(Err(error)) = list.map(|list| it.remember(&list, &step)) {
                     tracing::warn!(%error, "cannot list the outputs of a command");
                 }
-                Ok(it.finish(room))
+                let authored = is_by_ticket.then(|| it.finish(room, unseen.as_deref()));
+                authored.map_or_default(|it| (Some(it.files), it.gaps))
             }
         });
-        let mut gaps = Vec::new();
-        match (concluded.await, unseen) {
-            (Ok(Err(inputs)), Some(program)) if !inputs.is_empty() => {
-                let text = format!(
-                    "has started {program}, so Meson cannot see whether it needs {inputs}; to send that, add --data"
-                );
-                warn(attempt, &text, secrets).await;
-            }
-            (Ok(Ok(authored)), unseen) if self.is_by_ticket() => {
-                let keeps_all = self
-                    .start
-                    .get()
-                    .is_some_and(|it| it.keep.iter().any(|it| it.file_name().is_none()));
-                gaps.extend(unseen.filter(|_| keeps_all).map(|program| {
-                    format!("has started {program}, so Meson cannot see which files it has written; to store them, name them with --keep")
-                }));
-                for (names, cause) in [
-                    (&authored.replaced, "another program has changed since"),
-                    (
-                        &authored.too_large,
-                        "are too many or too large; to store a part, name it with --keep",
-                    ),
-                ] {
-                    let names = some_of(names);
-                    gaps.extend((!names.is_empty()).then(|| {
-                        format!("has written files that are not stored ({names}), which {cause}")
-                    }));
-                }
-                self.authored
-                    .get_or_init(|| (authored.files, gaps.first().cloned()));
-            }
-            _ => {}
+        let (files, gaps) = concluded.await.unwrap_or_default();
+        if let Some(files) = files {
+            self.authored.get_or_init(|| (files, gaps.first().cloned()));
         }
         for text in gaps {
             warn(attempt, &text, secrets).await;
