@@ -183,6 +183,10 @@ async fn follow(client: &Client, id: &str, mut printed: Printed) -> Result<(), F
     let run = detail.run;
     let warnings = run.warnings.iter().map(|it| format!("warning: {it}"));
     printed.print_new(&Vec::from_iter(warnings));
+    // Such a command has printed nothing.
+    let cached = run.steps.iter().filter(|it| it.state == "memoized");
+    let cached = cached.filter_map(|it| Some(format!("{}: {}", it.name, it.reuse.as_ref()?)));
+    printed.print_new(&Vec::from_iter(cached));
     let has_files = run
         .steps
         .iter()
