@@ -18,6 +18,8 @@ pub struct Ticket {
     pub folder: InPlace,
     /// The list of the files that runs have written there. `sdk/python/src/meson/_shipping/outputs.py` reads it.
     pub outputs: PathBuf,
+    /// That of the user's shell, which decides who may read the new files.
+    pub umask: u32,
 }
 
 fn path(shells: &Path, id: &RunId, kind: &str) -> PathBuf {

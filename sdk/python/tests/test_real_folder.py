@@ -61,6 +61,18 @@ def test_file_in_another_folder_of_the_repository_is_stored(project):
     assert fetch(project, run(project, "--", "sh", "train.sh")[0]) == {"meson-outside/model": "1\n"}
 
 
+@pytest.mark.parametrize("flags", [[], ["--in-place"]])
+def test_new_files_get_the_umask_of_the_shell(project, flags):
+    project.run("sh", "-c", 'umask 077; "$@"', "sh", program("mesonctl"), "run", *flags, "--", "touch", "key")
+    assert (project.folder / "key").stat().st_mode & 0o777 == 0o600
+
+
+def test_cached_command_names_the_run_of_its_result(project):
+    project.write({"train.sh": "echo trained"})
+    (first, _), (_, again) = (run(project, "--option=cache=true", "--", "sh", "train.sh") for _ in range(2))
+    assert again.stdout == "" and first in again.stderr
+
+
 def test_meson_changes_no_file(project):
     project.write({"train.sh": "cat rows", "rows": "1"})
     before = state_of(project.folder)

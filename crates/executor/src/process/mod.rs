@@ -33,6 +33,7 @@ use meson_procfs::{Stat, peak_memory};
 use meson_protocol::task::Usage;
 use meson_protocol::token::Secret;
 use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::stat::Mode;
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{Pid, Uid};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
@@ -58,6 +59,8 @@ pub struct Program {
     pub directory: PathBuf,
     /// Folders that the process must not change, even as root.
     pub read_only: Vec<PathBuf>,
+    /// `None`: that of the executor. A forked process always has that one.
+    pub umask: Option<u32>,
     /// Whether stderr is the pipe of stdout. Only one pipe keeps the exact order of all writes.
     pub has_one_pipe: bool,
     /// The log for its observer. `None`: it runs untouched.
@@ -117,6 +120,7 @@ impl Program {
             argv: argv.collect::<Result<_, _>>()?,
             env: env.collect::<Result<_, _>>()?,
             directory: of_path(&self.directory)?,
+            umask: self.umask.map(Mode::from_bits_truncate),
             streams,
             cgroup,
             read_only: read_only.map(|it| of_path(it)).collect::<Result<_, _>>()?,

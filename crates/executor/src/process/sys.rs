@@ -11,6 +11,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, clone, unshare};
 use nix::sys::prctl;
 use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal};
+use nix::sys::stat::{Mode, umask};
 use nix::sys::wait::waitpid;
 use nix::unistd::{
     ForkResult, Pid, Uid, chdir, dup2_stderr, dup2_stdin, dup2_stdout, fork, getpid, getppid,
@@ -28,6 +29,7 @@ pub(super) struct Launch<'a> {
     /// Each is `NAME=value`.
     pub(super) env: Vec<CString>,
     pub(super) directory: CString,
+    pub(super) umask: Option<Mode>,
     /// For stdin, stdout and stderr.
     pub(super) streams: [BorrowedFd<'a>; 3],
     /// The list of threads of a cgroup, which the process joins.
@@ -77,6 +79,7 @@ impl Launch<'_> {
         dup2_stdout(self.streams[1])?;
         dup2_stderr(self.streams[2])?;
         chdir(&*self.directory)?;
+        self.umask.map(umask);
         if !self.read_only.is_empty() {
             mount_read_only(&self.read_only)?;
         }

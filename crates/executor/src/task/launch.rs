@@ -36,6 +36,7 @@ pub(super) async fn run(
     if let Some(folder) = attempt.workdir.in_place() {
         folder.clone_into(&mut program.directory);
     }
+    program.umask = attempt.workdir.umask;
     program.secrets.clone_from(secrets.variables());
     if is_spark(spec) {
         let launch = tokio::select! {

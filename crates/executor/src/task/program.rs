@@ -116,6 +116,7 @@ pub(super) fn plan(
         secrets: BTreeMap::new(),
         directory: layout.work(),
         read_only: artifacts.read_only.clone(),
+        umask: None,
         has_one_pipe: spec.options.one_log,
         log: context.settings.observes_step(spec).then(|| layout.reads()),
     })

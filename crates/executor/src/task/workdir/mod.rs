@@ -68,6 +68,8 @@ pub(super) struct Workdir {
     is_displaced: bool,
     /// The list of the files that runs have written there.
     outputs: OnceLock<PathBuf>,
+    /// That of a client that waits on this machine.
+    pub(super) umask: Option<u32>,
     follower: OnceLock<Arc<Mutex<Follower>>>,
     /// Its files in that folder, and why they may not be all.
     authored: OnceLock<(Files, Option<String>)>,
@@ -119,10 +121,15 @@ impl Workdir {
         let Some((workdir, shells)) = spec.workdir.as_mut().zip(settings.shells.as_ref()) else {
             return own;
         };
-        let Some(Ticket { folder, outputs }) = Ticket::take(shells, &spec.task.run) else {
+        let Some(Ticket {
+            folder,
+            outputs,
+            umask,
+        }) = Ticket::take(shells, &spec.task.run)
+        else {
             return own;
         };
-        own.outputs = outputs.into();
+        (own.outputs, own.umask) = (outputs.into(), Some(umask));
         if workdir.in_place.is_some() || spec.given.is_some() {
             return own;
         }

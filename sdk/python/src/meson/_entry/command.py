@@ -84,7 +84,8 @@ def ticket(request: dict[str, Any]) -> dict[str, Any] | None:
     if not (gets_folder(request) or (request["may_use_folder"] and _is_in_place(request))):
         return None
     path, inode, _ = in_place.folder_at(os.getcwd())
-    return {"folder": {"path": path, "inode": inode}, "outputs": outputs.list_of(path)}
+    os.umask(umask := os.umask(0o077))
+    return {"folder": {"path": path, "inode": inode}, "outputs": outputs.list_of(path), "umask": umask}
 
 
 def tags(request: dict[str, Any]) -> dict[str, str]:

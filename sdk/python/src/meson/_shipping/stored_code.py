@@ -1,4 +1,4 @@
-"""What Meson stores of a project whose command runs in the real folder. It has no bulk data."""
+"""The stored copy of a project whose command runs in the real folder. It has no bulk data."""
 
 from __future__ import annotations
 
