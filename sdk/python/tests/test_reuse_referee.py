@@ -27,6 +27,7 @@ from reuse_verdicts import FIGURES, NEEDLESS, UNAFFECTED, Referee, Verdict
 
 # A change of the generator gives each seed another meaning, so choose them again then.
 QUICK_SEEDS = [
+    23,  # the user adds a file to the project, which a retry does not get
     48,  # the user edits a database that the step also writes
     86,  # a cached step reads settings
     127,  # a graph has a cleanup step
@@ -154,6 +155,8 @@ def totals(pytestconfig):
             print(f"\n{place}: {it}")
     for place, it in places.items():
         is_usual_sample = place == "one machine" and "MESON_SEEDS" not in os.environ
+        if int(os.environ.get("MESON_EXAMPLES", 0)) >= 3:
+            assert it.total(UNAFFECTED) >= MIN_SAMPLE, f"too few steps on {place} for a share"
         if is_usual_sample or it.total(UNAFFECTED) >= MIN_SAMPLE:
             assert it.needless_share < MAX_NEEDLESS_SHARE, f"too many needless repeats on {place}"
 

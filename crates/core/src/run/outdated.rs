@@ -66,6 +66,7 @@ impl Retry<'_> {
             let was_wished = origin.is_some_and(|it| it.reuse.contains(&step.name));
             let reads = reads_of(self.records, at).filter(|_| !is_wished && !was_wished);
             let Some(mut reads) = reads else { continue };
+            reads.originals.clear();
             let site = &Site::of(self.plan, step, &owner);
             if step.cache.is_some() {
                 reads = reads.without_effects();

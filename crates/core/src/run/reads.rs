@@ -116,6 +116,9 @@ pub struct Reads {
     /// Absolute paths with their stamps. An empty stamp equals no other one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outside: BTreeMap<String, String>,
+    /// The same for the paths in the real folder that it has missed or listed in its copy. A retry gets that copy again.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub originals: BTreeMap<String, String>,
     /// Some of the files that it has left outside of its folder.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub written: BTreeSet<String>,
@@ -163,6 +166,7 @@ impl Reads {
         if format == FORMAT_1 {
             let reads = reads.to_mut();
             (reads.unseen, reads.secrets) = Default::default();
+            reads.outside.append(&mut reads.originals);
         }
         reads
     }
@@ -198,7 +202,8 @@ impl Reads {
     /// Returns the paths whose present state the judge needs.
     pub fn stamped(&self) -> impl Iterator<Item = &String> {
         let all = self.outside.keys().chain(self.packages.keys());
-        all.chain(&self.written)
+        all.chain(self.originals.keys())
+            .chain(&self.written)
             .chain(&self.touched)
             .filter(|it| it.starts_with('/'))
     }
@@ -213,9 +218,10 @@ impl Reads {
         self.variables.extend(saved.variables);
         self.parameters.extend(saved.parameters);
         self.outside = saved.outside.into_iter().chain(self.outside).collect();
+        self.originals = saved.originals.into_iter().chain(self.originals).collect();
         self.packages = saved.packages.into_iter().chain(self.packages).collect();
-        if self.outside.len() > MAX_OUTSIDE {
-            self.outside.clear();
+        if self.outside.len() + self.originals.len() > MAX_OUTSIDE {
+            (self.outside, self.originals) = Default::default();
             self.add_unlisted_data();
         }
         self.within_limit()
@@ -250,7 +256,8 @@ impl Reads {
         ]
         .into_iter()
         .flatten();
-        let stamped = self.outside.keys().chain(self.packages.keys());
+        let stamped = [&self.outside, &self.originals, &self.packages];
+        let stamped = stamped.into_iter().flat_map(BTreeMap::keys);
         paths.chain(sets.chain(stamped).map(String::as_str))
     }
 
@@ -260,7 +267,7 @@ impl Reads {
         let mut reads = Self::unknown();
         reads.parameters.insert(Self::ALL.to_owned());
         reads.secrets = self.secrets;
-        if !self.shell.is_empty() || !self.outside.is_empty() {
+        if !self.shell.is_empty() || !self.outside.is_empty() || !self.originals.is_empty() {
             reads.add_unlisted_data();
         }
         reads

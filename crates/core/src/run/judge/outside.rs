@@ -28,7 +28,7 @@ impl Outside<'_> {
                 _ => found.code.push(name_of(path, reads)),
             }
         }
-        for (path, then) in &reads.outside {
+        for (path, then) in reads.outside.iter().chain(&reads.originals) {
             match self.sight(path) {
                 Sight::Found(now) if now.text == *then => {}
                 Sight::Found(now) => self.add_change(path, now, reads, work, &mut found),

@@ -57,6 +57,7 @@ fn hide_outside(reads: &mut Reads, key: &NameKey, has_secrets: bool) {
         BTreeMap::from_iter(entries)
     };
     reads.outside = hide(take(&mut reads.outside), has_secrets);
+    reads.originals = hide(take(&mut reads.originals), has_secrets);
     reads.packages = hide(take(&mut reads.packages), false);
     for path in take(&mut reads.removed).iter() {
         reads.removed.add(&key.hide(path));

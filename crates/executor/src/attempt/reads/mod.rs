@@ -214,6 +214,8 @@ impl Observation {
             };
             let unseen = seen.unseen.clone().filter(|_| !setting.has_secrets);
             reads.unseen = unseen.unwrap_or_default();
+            let is_original = |path: &String, _: &mut String| seen.originals.contains(path);
+            reads.originals = reads.outside.extract_if(.., is_original).collect();
             // An argument can also name data that a training reads after its checkpoint.
             if work == Work::Result {
                 setting.named.add_to(&mut reads, key);

@@ -38,6 +38,8 @@ pub(super) struct Seen {
     pub(super) packages: BTreeSet<String>,
     /// In the forms of [`meson_protocol::stamps`]. True: its content was read.
     pub(super) outside: BTreeMap<String, bool>,
+    /// The entries of `outside` that only stand for a look in the copy.
+    pub(super) originals: BTreeSet<String>,
     pub(super) created: BTreeSet<String>,
     /// With their stamps before the first write.
     pub(super) updated: BTreeMap<String, String>,
@@ -101,14 +103,14 @@ impl Seen {
                     matches!(entry.kind, kind::MISSED | kind::LISTED) && setting.has_outside;
                 if let Some(original) = setting.original.as_ref().filter(|_| is_look) {
                     let path = format!("{original}/{inside}");
-                    self.add_outside(entry, path.trim_end_matches('/').to_owned(), setting);
+                    self.add_outside(entry, path.trim_end_matches('/').to_owned(), true, setting);
                 }
             }
             _ if !setting.has_outside || setting.is_own(&text) => return,
             kind::PACKAGE => drop(self.packages.insert(text.into_owned())),
             // SQLite and Java share memory through these.
             _ if text.ends_with("-shm") || text.contains("/hsperfdata_") => return,
-            _ => self.add_outside(entry, text.into_owned(), setting),
+            _ => self.add_outside(entry, text.into_owned(), false, setting),
         }
         self.version += 1;
     }
@@ -139,7 +141,13 @@ impl Seen {
         }
     }
 
-    fn add_outside(&mut self, entry: Entry<'_>, path: String, setting: &Setting) {
+    fn add_outside(
+        &mut self,
+        entry: Entry<'_>,
+        path: String,
+        is_original: bool,
+        setting: &Setting,
+    ) {
         let has_room = self.changed.len() < MAX_CHANGES && self.updated.len() < MAX_CHANGES;
         let (path, is_read) = match entry.kind {
             kind::UPDATED if has_room => {
@@ -170,6 +178,11 @@ impl Seen {
         // No stamp finds a path that is not UTF-8.
         self.is_cut |= is_read && str::from_utf8(entry.text).is_err();
         if !self.is_cut {
+            if !is_original {
+                self.originals.remove(&path);
+            } else if !self.outside.contains_key(&path) && self.originals.len() < MAX_OUTSIDE {
+                self.originals.insert(path.clone());
+            }
             *self.outside.entry(path).or_default() |= is_read;
         }
         if self.outside.len() > MAX_PATHS {
