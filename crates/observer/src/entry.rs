@@ -9,6 +9,8 @@ pub const READ: u8 = b'r';
 pub const FOUND: u8 = b'p';
 pub const MISSED: u8 = b'm';
 pub const LISTED: u8 = b'l';
+/// Python has listed a folder to find modules.
+pub const SEARCHED: u8 = b'f';
 /// All files below the path may be read. Further [`READ`] and [`FOUND`] entries can be left out.
 pub const TREE: u8 = b't';
 /// The first file of an installed Python package.

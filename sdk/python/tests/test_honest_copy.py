@@ -18,7 +18,9 @@ IN_A_COPY = ["--option=cache=true", "--force"]
 FILES = {
     ".gitignore": ".env\nlocal.ini\n/src/data/raw/\n/src/logs/\n*.tmp\n",
     "models/old": "old",
+    "settings.py": "",
     "shared/rows": "rows",
+    "shared/tables.py": "",
     "src/.env": "TABLE=orders",
     "src/conf/base.ini": "base",
     "src/conf/local.ini": "local",
@@ -28,7 +30,8 @@ FILES = {
     "src/logs/old/events": "",
 }
 HEAD = """
-import glob, os, pathlib
+import glob, os, pathlib, sys
+from importlib.util import find_spec
 HERE = pathlib.Path(__file__).resolve().parent
 
 def read(path):
@@ -66,9 +69,23 @@ DIFFERENT = {
     'os.system("cat conf/local.ini")': "conf/local.ini",
     'read("../shared/rows")': "../shared/",
     'read(HERE.parent / "models/old")': "../models/",
+    'read("../src/data/a.csv")': "../src/",
+    'sys.path.append(".."); print(find_spec("settings") is None)': "../settings.py",
+    'sys.path.insert(0, str(HERE.parent / "shared")); print(find_spec("tables") is None)': "../shared/",
     'write("../models/forest")': "../models",
     'write(HERE.parent / "reports/forest")': "../reports",
 }
+CHAIN = """
+import meson
+
+@meson.workflow
+def chain():
+    meson.Script(["sh", "first.sh"])()
+    meson.Script(["false"])()
+
+if __name__ == "__main__":
+    print(chain.submit().id)
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -84,10 +101,6 @@ def remedy_in(done):
     """Returns the first command in the error, with the options that keep it in a copy."""
     command = re.search("run `([^`]+)`", done.stderr)[1]
     return command.replace("mesonctl run", " ".join([program("mesonctl"), "run", *IN_A_COPY]))
-
-
-def own_lines(done):
-    return re.sub("meson: .*\n", "", done.stdout).splitlines()
 
 
 def create(root, lines):
@@ -113,7 +126,7 @@ def test_command_equals_the_shell_or_names_one_that_does(seed, cluster, tmp_path
     for flags in [], ["--in-place"]:
         create(root, lines)
         id, done = run(project, *flags, "--", "python3", "train.py")
-        assert (own_lines(done), files_of(root), warnings_of(id)) == (printed.splitlines(), left, [])
+        assert (done.stdout.splitlines(), files_of(root), warnings_of(id)) == (printed.splitlines(), left, [])
 
     create(root, lines)
     _, done = run(project, *IN_A_COPY, "--", "python3", "train.py", code=len(different))
@@ -123,7 +136,7 @@ def test_command_equals_the_shell_or_names_one_that_does(seed, cluster, tmp_path
         create(root, lines)
         done = project.start("sh", "-c", remedy)
         assert done.returncode == 0, done.stderr
-    assert own_lines(done) == printed.splitlines()
+    assert done.stdout.splitlines() == printed.splitlines()
 
 
 def test_write_above_the_copy_is_stored_and_fails(project):
@@ -132,6 +145,30 @@ def test_write_above_the_copy_is_stored_and_fails(project):
     assert "outside of its copy: ../models/forest, ../out/tree;" in done.stderr
     outside = {"meson-outside/models/forest": "1\n", "meson-outside/out/tree": "2\n"}
     assert fetch(project, id) == {**outside, "log": "4\n"}
+
+
+@pytest.mark.parametrize(
+    "line, cause",
+    [
+        ('read(HERE.parents[1] / "demo/data/a.csv")', "lacks ../../demo/"),
+        ('sys.path.append("../.."); find_spec("demo")', "lacks ../../demo/"),
+        ('write("../output/model")', "above its copy"),
+    ],
+)
+def test_path_from_the_top_of_the_repository_is_a_difference(project, line, cause):
+    project.write({"demo/data/a.csv": "a", "demo/guide/train.py": HEAD + line})
+    subprocess.run(["git", "init", "-q", project.folder], check=True)
+    _, done = run(Project(project.folder / "demo/guide", project.url), *IN_A_COPY, "--", "python3", "train.py", code=1)
+    assert cause in done.stderr
+    project.run("sh", "-c", "cd demo/guide; " + remedy_in(done))
+
+
+def test_folders_of_meson_are_not_those_of_the_repository(project):
+    project.write({"lib/tables.py": "", "a/b/c/train.py": "import meson; print(1)"})
+    subprocess.run(["git", "init", "-q", project.folder], check=True)
+    assert (
+        run(Project(project.folder / "a/b/c", project.url), *IN_A_COPY, "--", "python3", "train.py")[1].stdout == "1\n"
+    )
 
 
 def test_script_stops_at_its_first_look(project):
@@ -175,6 +212,20 @@ def test_script_that_misses_its_own_write_fails(project):
     project.write({"rate": "old"})
     script = f"echo new >{project.folder}/rate; cat rate"
     assert "use a relative path" in run(project, "--copy", "--", "sh", "-c", script, code=1)[1].stderr
+
+
+@pytest.mark.parametrize("folder, repeats", [(".", False), ("{project}", True)])
+def test_retry_repeats_only_a_script_that_sees_the_real_folder(project, tmp_path_factory, folder, repeats):
+    starts = tmp_path_factory.mktemp("effects") / "starts"
+    first = f"test -e other; test -e {folder.format(project=project.folder)}/local.ini; echo >>{starts}"
+    project.write({"first.sh": first, "flow.py": CHAIN})
+    failed = meson.Run(project.run("python", "flow.py"), Client())
+    with pytest.raises(meson.RunFailed):
+        failed.wait(show=False)
+    project.write({"local.ini": ""})
+    with pytest.raises(meson.RunFailed):
+        failed.retry().wait(show=False)
+    assert len(starts.read_text()) == 1 + repeats
 
 
 def test_only_names_of_the_list_are_stored(project):

@@ -5,7 +5,9 @@
 use super::text::{bytes, folder_of};
 use super::uses::{self, note};
 use super::{next, python};
-use crate::entry::{self, CREATED, FOUND, LISTED, MADE, MISSED, READ, REMOVED, TREE, UPDATED};
+use crate::entry::{
+    self, CREATED, FOUND, LISTED, MADE, MISSED, READ, REMOVED, SEARCHED, TREE, UPDATED,
+};
 use crate::sys::{AT_FDCWD as HERE, number};
 
 const O_WRONLY: usize = 1;
@@ -57,11 +59,11 @@ hooks! {
 
     opendir: (path) = |next| {
         let is_import = python::is_import();
-        through_pointer(next(), |result| if is_import { result } else { used(result, LISTED, HERE, path) })
+        through_pointer(next(), |result| listed(result, is_import, HERE, path))
     };
     fdopendir: (descriptor) = |next| {
         let is_import = python::is_import();
-        through_pointer(next(), |it| if is_import { it } else { used(it, LISTED, descriptor, c".".as_ptr() as _) })
+        through_pointer(next(), |result| listed(result, is_import, descriptor, c".".as_ptr() as _))
     };
     scandir | scandir64: (path, a, b, c) = |next| used(next(), LISTED, HERE, path);
     scandirat | scandirat64: (at, path, a, b, c) = |next| used(next(), LISTED, at, path);
@@ -128,6 +130,15 @@ unsafe fn used(result: usize, kind: u8, folder: usize, path: usize) -> usize {
         note(kind, folder, path);
     }
     result
+}
+
+/// An import that misses a folder has also read its status, which is the miss.
+unsafe fn listed(result: usize, is_import: bool, folder: usize, path: usize) -> usize {
+    match (is_import, result) {
+        (false, _) => used(result, LISTED, folder, path),
+        (true, 0) => used(result, SEARCHED, folder, path),
+        (true, _) => result,
+    }
 }
 
 unsafe fn opened(result: usize, folder: usize, path: usize, flags: usize) -> usize {

@@ -96,7 +96,7 @@ impl Seen {
             }
             kind::VARIABLE => self.add_variable(&text),
             kind::UNSENT => drop(self.unsent.insert(text.into_owned(), false)),
-            kind::CLIMBED => return,
+            kind::CLIMBED | kind::SEARCHED => return,
             _ if let Some(inside) = setting.in_project(&text) => {
                 self.add_of_project(entry.kind, inside);
                 let is_look =

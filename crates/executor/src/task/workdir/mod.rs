@@ -193,7 +193,8 @@ impl Workdir {
             let words = words
                 .iter()
                 .filter_map(|it| render(it, Quoting::Plain, local, &layout).ok());
-            differences = Differences::take(&layout, &settings, words.collect());
+            let library = attempt.context.settings.library();
+            differences = Differences::take(&layout, &settings, words.collect(), library);
             roots.extend(Box::pin(filling::fill(attempt, local, &settings, masker)).await?);
         }
         // The listing of the bundle already has all files.

@@ -88,11 +88,11 @@ class Unsent:
         return found
 
     def _above(self, top: str) -> Iterator[str]:
-        """Returns the neighbors of the project in its repository."""
+        """Returns the entries of the folders around the project in its repository. A path can lead back down."""
         inner, up = os.path.realpath(self._bundle.root), "../"
         while inner != top and inner != os.path.dirname(inner):
             inner, own = os.path.split(inner)
-            yield from (it for it in islice(self._entries(up), _PER_FOLDER) if it != f"{up}{own}/")
+            yield from {f"{up}{own}/", *islice(self._entries(up), _PER_FOLDER)}
             up += "../"
 
     def likely_inputs(self) -> list[str]:

@@ -55,6 +55,8 @@ pub(super) struct Differences {
     data: Vec<String>,
     /// The task folder as the script sees it, with and without links.
     roots: [String; 2],
+    /// The folder with the package `meson`. The repository may have another one at that place.
+    library: PathBuf,
     /// The sent files.
     had: BTreeSet<String>,
     /// The following paths start at the working directory.
@@ -96,7 +98,12 @@ fn add(paths: &mut BTreeSet<String>, path: &str) {
 
 impl Differences {
     /// Takes the list out of the copy, and creates the unsent folders. The user has chosen the content of its data.
-    pub(super) fn take(layout: &Layout, settings: &Settings, words: Vec<String>) -> Option<Self> {
+    pub(super) fn take(
+        layout: &Layout,
+        settings: &Settings,
+        words: Vec<String>,
+        library: PathBuf,
+    ) -> Option<Self> {
         let filled = Vec::from_iter(settings.data.keys().chain(&settings.checkpoint));
         let file = layout.work().join(LIST);
         let list = BufReader::new(open_file(&file).ok()?.take(MAX_LIST_BYTES));
@@ -126,6 +133,7 @@ impl Differences {
         Some(Self {
             unsent,
             words,
+            library,
             data: settings
                 .data
                 .keys()
@@ -180,7 +188,8 @@ impl Differences {
         {
             return add(&mut self.in_real_folder, inside);
         }
-        let Some(path) = self.relative(absolute) else {
+        let path = self.relative(absolute);
+        let Some(path) = path.filter(|_| !Path::new(absolute).starts_with(&self.library)) else {
             return;
         };
         self.has_missed_git |= kind == kind::MISSED && below(&path, ".git").is_some();
@@ -213,6 +222,21 @@ impl Differences {
             }
             kind::MISSED if is_inside(Path::new(&path)) => add(&mut self.missed, &path),
             kind::LISTED if !self.unlisted(&path).is_empty() => add(&mut self.listed, &path),
+            // Python looks only for the modules that a listing shows. The client sends those of the project itself.
+            kind::SEARCHED if path.starts_with("../") => {
+                let start = format!("{}/", path.trim_end_matches('/'));
+                let is_code = |name: &str| {
+                    let is_inner = name.trim_end_matches('/').contains('/');
+                    let is_module = name.is_empty() || name.ends_with(".py") || name.ends_with('/');
+                    is_module && !is_inner && !name.starts_with('.')
+                };
+                let code = self
+                    .unsent
+                    .paths
+                    .iter()
+                    .filter(|it| it.strip_prefix(&start).is_some_and(is_code));
+                self.lacked.extend(code.cloned());
+            }
             kind::REMOVED if !path.starts_with("../") => {
                 let stays = |it: &String| below(it, &path).is_none();
                 let start = format!("{path}/");
