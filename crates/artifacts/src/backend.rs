@@ -28,6 +28,7 @@ use crate::error::{Error, blocking};
 use crate::gate::{self, Gate, ID_OBJECT, StoreId};
 use crate::locks::DigestLocks;
 use crate::nfs;
+use crate::recent::UnreadSegments;
 
 /// For this time, an object of a bucket is not written again with equal content.
 pub(crate) const YOUNG_FOR: Duration = Duration::from_secs(3);
@@ -70,6 +71,7 @@ pub(crate) struct Backend {
     /// By the digest of their paths: the small objects that are being written, and the content and time of those that just were.
     writing: DigestLocks,
     young: Mutex<HashMap<Digest, (Digest, Instant)>>,
+    pub(crate) unread_segments: UnreadSegments,
 }
 
 #[derive(Clone)]
@@ -180,6 +182,7 @@ impl Backend {
             url: url.to_owned(),
             writing: DigestLocks::default(),
             young: Mutex::default(),
+            unread_segments: UnreadSegments::default(),
         }
     }
 

@@ -18,8 +18,8 @@
 //! No type of the `object_store` crate is public.
 //!
 //! Imports point down this list: `collecting`, `bundle`; `project`; `regions`, `backups`, `lost_logs`, `marker`, `reports`, `external`;
-//! `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
-//! `store`, `cutting`, `seal`; `upload`, `download`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
+//! `summaries`, `log_packs`; `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
+//! `store`, `cutting`, `seal`; `upload`, `download`; `backend`; `recent`, `archive`, `pieces`; `clouds`; `blob`,
 //! `temporary`, `hashing`, `locks`, `nfs`, `proxy`; `error`, `config`, `gate`; `digest`.
 
 mod archive;
@@ -43,6 +43,7 @@ mod hashing;
 mod linking;
 mod lists;
 mod locks;
+mod log_packs;
 mod logs;
 mod lost_logs;
 mod marker;
@@ -78,7 +79,7 @@ pub use external::{Access, External};
 pub use gate::{Gate, ID_OBJECT, Sight, StoreId};
 pub use linking::Linkable;
 pub use locks::DigestLocks;
-pub use logs::{LogChunk, LogInfo, LogKey, LogStore, MAX_SEGMENT_BYTES};
+pub use logs::{LogChunk, LogInfo, LogKey, LogScope, LogStore, MAX_SEGMENT_BYTES, SUMMARY};
 pub use marker::Marker;
 pub use pieces::{FileEntry, MAX_LIST_BYTES, PIECE_BYTES, Piece, PieceList};
 pub use regions::{Found, OnlyCopies, Shortage, SingleCopy, Store, Stores};

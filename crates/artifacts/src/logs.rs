@@ -8,7 +8,7 @@
 //! * A gap between two segments is visible.
 //!
 //! While a step runs, its executor replaces small segments with [`LogStore::merge`]. When the attempt has ended,
-//! [`LogStore::compact`] joins the rest.
+//! [`LogStore::compact`] joins the rest. The streams of short iterations have no segments: they share [packs](crate::log_packs).
 
 use std::ops::Range;
 use std::time::SystemTime;
@@ -18,6 +18,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use crate::backend::Object;
 use crate::error::{Error, check_size};
+use crate::recent::Segment;
 use crate::store::BlobStore;
 
 /// The largest segment that can be appended, in bytes.
@@ -26,9 +27,12 @@ pub const MAX_SEGMENT_BYTES: usize = 4 << 20;
 const MAX_COMPACTED_BYTES: u64 = 16 << 20;
 
 /// The number of simultaneous requests for the segments of one log.
-const PARALLEL_REQUESTS: usize = 16;
+pub(crate) const PARALLEL_REQUESTS: usize = 16;
 
 pub(crate) const FOLDER: &str = "logs";
+
+/// The stream of a [`LogKey`] that stands for the summary of metrics in [`LogStore::put_whole`].
+pub const SUMMARY: &str = "summary";
 
 /// Identifies one output stream of one task.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -42,6 +46,57 @@ pub struct LogKey {
     pub rank: u32,
     /// `stdout`, `stderr`, or a stream with facts about them.
     pub stream: String,
+}
+
+impl LogKey {
+    /// Returns the scope of its iteration.
+    #[must_use]
+    pub fn scope(&self) -> LogScope<'_> {
+        LogScope {
+            run: &self.run,
+            step: Some(&self.step),
+            iteration: Some(&self.iteration),
+        }
+    }
+}
+
+/// Some of the logs of a run. `None` selects all. A listing costs less with a step.
+#[derive(Debug, Clone, Copy)]
+pub struct LogScope<'s> {
+    pub run: &'s str,
+    pub step: Option<&'s str>,
+    pub iteration: Option<&'s str>,
+}
+
+impl<'s> From<&'s str> for LogScope<'s> {
+    fn from(run: &'s str) -> Self {
+        Self {
+            run,
+            step: None,
+            iteration: None,
+        }
+    }
+}
+
+impl LogScope<'_> {
+    /// Returns whether it has this iteration of a step of its run.
+    #[must_use]
+    pub fn has(&self, step: &str, iteration: &str) -> bool {
+        self.step.is_none_or(|it| it == step) && self.iteration.is_none_or(|it| it == iteration)
+    }
+
+    fn folder(&self) -> Result<String, Error> {
+        let mut parts = vec![run_folder(self.run)?];
+        if let Some(step) = self.step {
+            parts.push(encode("step", step)?);
+            parts.extend(
+                self.iteration
+                    .map(|it| encode("iteration", it))
+                    .transpose()?,
+            );
+        }
+        Ok(parts.join("/"))
+    }
 }
 
 /// A piece of a log.
@@ -79,17 +134,10 @@ impl LogChunk {
 pub struct LogInfo {
     pub key: LogKey,
     pub end_offset: u64,
+    /// 0: it is in a pack.
     pub segments: u64,
     /// The time of the last segment, by the clock of the store.
     pub modified: SystemTime,
-}
-
-#[derive(Debug, Clone)]
-struct Segment {
-    object: String,
-    /// `start` and `end` are offsets in the stream.
-    start: u64,
-    end: u64,
 }
 
 /// Logs in an object store. Cheap to clone.
@@ -158,6 +206,14 @@ impl LogStore {
     /// [`Error::Name`], or an error of the store.
     pub async fn read(&self, key: &LogKey, from: u64, limit: usize) -> Result<LogChunk, Error> {
         let folder = folder(key)?;
+        let rests = &self.store.backend.unread_segments;
+        if let Some(segments) = rests.take(&folder, from)
+            && let Ok(chunk) = self.join(&segments, from, limit as u64).await
+            && chunk.bytes.len() as u64 == chunk.next_offset - from
+        {
+            rests.keep(folder, chunk.next_offset, segments);
+            return Ok(chunk);
+        }
         // Segments that begin earlier cannot contain the offset.
         let after = from.checked_sub(MAX_COMPACTED_BYTES + 1);
         let after = after.map(|last| format!("{folder}/{last:020}"));
@@ -165,12 +221,22 @@ impl LogStore {
         // A merge may delete a segment during or after its listing. A new listing contains the merged segment.
         for _ in 0..4 {
             let segments = self.segments(&folder, after.as_deref()).await?;
-            match self.join(segments, from, limit as u64).await {
+            if segments.is_empty() {
+                let whole = self.packed(key).await?.unwrap_or_default();
+                let start = usize::try_from(from).map_or(whole.len(), |it| it.min(whole.len()));
+                let bytes = whole.slice(start..whole.len().min(start.saturating_add(limit)));
+                return Ok(LogChunk {
+                    next_offset: from + bytes.len() as u64,
+                    bytes,
+                    missing: Vec::new(),
+                });
+            }
+            match self.join(&segments, from, limit as u64).await {
                 Err(Error::NotFound { .. }) => {}
                 Ok(chunk) if !chunk.missing.is_empty() && chunk.missing != known_gaps => {
                     known_gaps = chunk.missing;
                 }
-                joined => return joined,
+                joined => return joined.inspect(|it| rests.keep(folder, it.next_offset, segments)),
             }
         }
         Ok(LogChunk {
@@ -182,7 +248,7 @@ impl LogStore {
     /// Reads at most `room` bytes of these segments, from the offset `at` on.
     async fn join(
         &self,
-        segments: Vec<Segment>,
+        segments: &[Segment],
         mut at: u64,
         mut room: u64,
     ) -> Result<LogChunk, Error> {
@@ -197,7 +263,10 @@ impl LogStore {
             let begin = segment.start.max(at);
             at = segment.end.min(begin.saturating_add(room));
             room -= at - begin;
-            parts.push((segment.object, begin - segment.start..at - segment.start));
+            parts.push((
+                segment.object.clone(),
+                begin - segment.start..at - segment.start,
+            ));
         }
         let parts: Vec<Bytes> = futures::stream::iter(parts)
             .map(
@@ -213,12 +282,13 @@ impl LogStore {
         })
     }
 
-    /// Returns the logs of a run, sorted by key.
+    /// Returns the logs in a scope, sorted by key.
     ///
     /// # Errors
     /// [`Error::Name`], or an error of the store.
-    pub async fn list(&self, run: &str) -> Result<Vec<LogInfo>, Error> {
-        self.list_folder(&run_folder(run)?).await
+    pub async fn list(&self, scope: LogScope<'_>) -> Result<Vec<LogInfo>, Error> {
+        let is_wanted = |key: &LogKey| scope.has(&key.step, &key.iteration);
+        self.list_folder(&scope.folder()?, scope, is_wanted).await
     }
 
     /// Lists all streams of the task of `key`.
@@ -226,19 +296,38 @@ impl LogStore {
     /// # Errors
     /// [`Error::Name`], or an error of the store.
     pub async fn list_task(&self, key: &LogKey) -> Result<Vec<LogInfo>, Error> {
-        self.list_folder(folder(key)?.rsplit_once('/').unwrap_or_default().0)
-            .await
+        let folder = folder(key)?;
+        let (folder, _) = folder.rsplit_once('/').unwrap_or_default();
+        let task = (&key.iteration, key.attempt, key.rank);
+        let is_wanted = |it: &LogKey| (&it.iteration, it.attempt, it.rank) == task;
+        self.list_folder(folder, key.scope(), is_wanted).await
     }
 
-    async fn list_folder(&self, folder: &str) -> Result<Vec<LogInfo>, Error> {
+    /// Lists the wanted streams whose segments are in a folder, or whose packs are in a scope.
+    async fn list_folder(
+        &self,
+        folder: &str,
+        scope: LogScope<'_>,
+        is_wanted: impl Fn(&LogKey) -> bool,
+    ) -> Result<Vec<LogInfo>, Error> {
         let mut logs = std::collections::BTreeMap::<LogKey, LogInfo>::new();
+        let mut packs = self.packs(scope, false)?;
+        while let Some(pack) = packs.try_next().await? {
+            for (key, bytes) in pack.streams {
+                if key.stream != SUMMARY && is_wanted(&key) {
+                    let info = LogInfo {
+                        key: key.clone(),
+                        end_offset: bytes.len() as u64,
+                        segments: 0,
+                        modified: pack.modified,
+                    };
+                    logs.insert(key, info);
+                }
+            }
+        }
         let mut objects = self.store.backend.list(folder, None);
         while let Some(object) = objects.try_next().await? {
-            let Some((key, start)) = parse(&object.path) else {
-                tracing::debug!(
-                    object = object.path,
-                    "ignored an object that is not a log segment"
-                );
+            let Some((key, start)) = parse(&object.path).filter(|it| is_wanted(&it.0)) else {
                 continue;
             };
             let end_offset = start + object.bytes;
@@ -309,12 +398,13 @@ impl LogStore {
         iteration: &str,
         attempt: u32,
     ) -> Result<bool, Error> {
-        let folder = format!(
-            "{}/{}/{}",
-            run_folder(run)?,
-            encode("step", step)?,
-            encode("iteration", iteration)?,
-        );
+        let (step, iteration) = (Some(step), Some(iteration));
+        let folder = LogScope {
+            run,
+            step,
+            iteration,
+        }
+        .folder()?;
         let mut segments = std::collections::BTreeMap::<LogKey, u32>::new();
         let mut objects = self.store.backend.list(&folder, None);
         while let Some(object) = objects.try_next().await? {

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use futures::TryStreamExt;
 
 use crate::error::Error;
-use crate::logs::{FOLDER, LogStore, decode, run_folder};
+use crate::logs::{self, FOLDER, LogKey, LogStore, decode, run_folder};
 use crate::summaries::SUMMARIES;
 
 impl LogStore {
@@ -48,6 +48,24 @@ impl LogStore {
                 backend.delete(&path).await?;
                 moved.insert(attempt);
             }
+        }
+        let mut packs = self.packs(run.into(), false)?;
+        while let Some(pack) = packs.try_next().await? {
+            let attempt = |key: &LogKey| (key.step.clone(), key.iteration.clone(), key.attempt);
+            let streams = pack.streams.into_iter();
+            let (kept, unknown): (Vec<_>, Vec<_>) =
+                streams.partition(|it| known.contains(&attempt(&it.0)));
+            if unknown.is_empty() {
+                continue;
+            }
+            for (key, bytes) in unknown {
+                backend
+                    .put(&format!("{to}/{}/{:020}", logs::folder(&key)?, 0), bytes)
+                    .await?;
+                moved.insert(attempt(&key));
+            }
+            self.put_whole(kept).await?;
+            backend.delete(&pack.object).await?;
         }
         Ok(moved.len())
     }

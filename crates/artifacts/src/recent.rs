@@ -1,4 +1,4 @@
-//! The lists of pieces that were read last. A download needs its list for each piece.
+//! Lists that the next request will probably need again: a download for each piece, and a reader of a log for each part.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -37,6 +37,40 @@ impl RecentLists {
                 > Self::PIECES
         {
             all.pop_front();
+        }
+    }
+}
+
+/// An object with a part of a log. `start` and `end` are offsets in the stream.
+#[derive(Debug, Clone)]
+pub(crate) struct Segment {
+    pub(crate) object: String,
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+}
+
+/// The listings of logs whose readers have stopped before the end, each with its folder and the next offset.
+///
+/// A segment may have been merged or deleted since. Its read then fails.
+#[derive(Debug, Default)]
+pub(crate) struct UnreadSegments(Mutex<VecDeque<(String, u64, Vec<Segment>)>>);
+
+impl UnreadSegments {
+    const COUNT: usize = 16;
+
+    pub(crate) fn take(&self, folder: &str, offset: u64) -> Option<Vec<Segment>> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = all.iter().position(|it| it.0 == folder && it.1 == offset)?;
+        all.remove(at).map(|it| it.2)
+    }
+
+    pub(crate) fn keep(&self, folder: String, offset: u64, mut segments: Vec<Segment>) {
+        segments.retain(|it| it.end > offset);
+        // A short listing costs little, and a new one has the latest segments.
+        if segments.len() > 1 {
+            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            all.push_front((folder, offset, segments));
+            all.truncate(Self::COUNT);
         }
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 
 use crate::error::Error;
-use crate::logs::{LogKey, LogStore, decode, encode, run_folder};
+use crate::logs::{LogKey, LogScope, LogStore, SUMMARY, decode, encode, run_folder};
 
 /// No step has this name after [`encode`].
 pub(crate) const SUMMARIES: &str = "=summaries";
@@ -37,7 +37,15 @@ impl LogStore {
     /// # Errors
     /// [`Error::Name`], or an error of the store.
     pub async fn summary(&self, key: &LogKey) -> Result<Bytes, Error> {
-        self.store.backend.get(&object(key)?).await
+        let alone = self.store.backend.get(&object(key)?).await;
+        let Err(Error::NotFound { .. }) = alone else {
+            return alone;
+        };
+        let key = LogKey {
+            stream: SUMMARY.to_owned(),
+            ..key.clone()
+        };
+        self.packed(&key).await?.map_or(alone, Ok)
     }
 
     /// Returns the attempts of a run or a step that have a summary, in no order.
@@ -57,10 +65,16 @@ impl LogStore {
                 step: decode(parts.next()?)?,
                 run: run.to_owned(),
                 rank: 0,
-                stream: String::new(),
+                stream: SUMMARY.to_owned(),
             })
         };
         let objects: Vec<_> = self.store.backend.list(&folder, None).try_collect().await?;
-        Ok(objects.iter().filter_map(|it| key(&it.path)).collect())
+        let mut keys = Vec::from_iter(objects.iter().filter_map(|it| key(&it.path)));
+        let mut packs = self.packs(LogScope { step, ..run.into() }, true)?;
+        while let Some(pack) = packs.try_next().await? {
+            let packed = pack.streams.into_iter().map(|it| it.0);
+            keys.extend(packed.filter(|it| it.stream == SUMMARY));
+        }
+        Ok(keys)
     }
 }

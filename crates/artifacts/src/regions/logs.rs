@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Store, Stores};
 use crate::error::Error;
-use crate::logs::{LogChunk, LogInfo, LogKey};
+use crate::logs::{LogChunk, LogInfo, LogKey, LogScope};
 
 /// Joins the lists of the stores that are up. Fails if all are down.
 fn joined<T>(mut lists: Vec<Result<Vec<T>, Error>>) -> Result<Vec<T>, Error> {
@@ -83,13 +83,13 @@ impl Stores {
         }
     }
 
-    /// Returns the logs of a run in the stores that are up, sorted by key.
+    /// Returns the logs of a scope in the stores that are up, sorted by key.
     ///
     /// # Errors
     /// [`Error::Name`], or an error of a store.
-    pub async fn logs_of_run(&self, run: &str) -> Result<Vec<LogInfo>, Error> {
+    pub async fn logs_in(&self, scope: LogScope<'_>) -> Result<Vec<LogInfo>, Error> {
         joined(
-            self.ask_all(|it| async move { it.logs().list(run).await })
+            self.ask_all(|it| async move { it.logs().list(scope).await })
                 .await,
         )
         .map(sorted)

@@ -48,7 +48,7 @@ async fn report_has_few_files_and_is_deleted_with_the_logs() {
     let read = async |file: &str| logs.report_file(&out, file).await.unwrap();
     assert_eq!(read("report.md").await.as_deref(), Some(&b"new"[..]));
     assert_eq!(read("b.png").await, None);
-    assert_eq!(logs.list(&out.run).await.unwrap().len(), 1);
+    assert_eq!(logs.list(out.run.as_str().into()).await.unwrap().len(), 1);
     logs.delete_run(&out.run).await.unwrap();
     assert_eq!(read("report.md").await, None);
 }
@@ -63,7 +63,7 @@ pub(crate) async fn suite(store: &BlobStore) {
         (String::new(), 0),
         "nothing stored yet"
     );
-    assert_eq!(logs.list(&out.run).await.unwrap(), []);
+    assert_eq!(logs.list(out.run.as_str().into()).await.unwrap(), []);
 
     append(&logs, &out, 0, "hello ").await;
     append(&logs, &out, 6, "world\n").await;
@@ -109,7 +109,7 @@ pub(crate) async fn suite(store: &BlobStore) {
 
     let other = key("a/b step", "stderr");
     append(&logs, &other, 0, "oops").await;
-    let listed = logs.list(&out.run).await.unwrap();
+    let listed = logs.list(out.run.as_str().into()).await.unwrap();
     let shown: Vec<_> = listed
         .iter()
         .map(|l| (&l.key, l.end_offset, l.segments))
@@ -132,7 +132,7 @@ pub(crate) async fn suite(store: &BlobStore) {
     assert_eq!(read(&logs, &out, 0, 21).await.0, "hello world\nand more\n");
 
     assert_eq!(logs.delete_run(&out.run).await.unwrap(), 4);
-    assert_eq!(logs.list(&out.run).await.unwrap(), []);
+    assert_eq!(logs.list(out.run.as_str().into()).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -187,7 +187,13 @@ async fn compaction_includes_all_tasks_of_an_attempt() {
     logs.compact_attempt(&out.run, &out.step, &out.iteration, out.attempt)
         .await
         .unwrap();
-    for (log, segments) in logs.list(&out.run).await.unwrap().iter().zip([1, 1, 4]) {
+    for (log, segments) in logs
+        .list(out.run.as_str().into())
+        .await
+        .unwrap()
+        .iter()
+        .zip([1, 1, 4])
+    {
         assert_eq!((log.segments, log.end_offset), (segments, 8), "{log:?}");
     }
     assert_eq!(read(&logs, &mate, 0, 100).await.0, "abababab");
@@ -229,7 +235,7 @@ async fn names_cannot_lead_out_of_the_logs_folder() {
         };
         append(&logs, &out, 0, name).await;
         assert_eq!(read(&logs, &out, 0, 100).await.0, name);
-        let listed = logs.list(name).await.unwrap();
+        let listed = logs.list(name.into()).await.unwrap();
         if !name.is_empty() {
             assert_eq!(listed[0].key, out);
         }
@@ -298,7 +304,10 @@ async fn merged_segment_replaces_only_those_that_it_contains() {
         append(&logs, &out, offset, text).await;
     }
     logs.merge(&out, 1, "bcd".into()).await.unwrap();
-    assert_eq!(logs.list(&out.run).await.unwrap()[0].segments, 4);
+    assert_eq!(
+        logs.list(out.run.as_str().into()).await.unwrap()[0].segments,
+        4
+    );
     assert_eq!(read(&logs, &out, 0, 100).await, ("abcdef".into(), 6));
 }
 
@@ -313,4 +322,17 @@ async fn gap_becomes_a_line_with_its_size() {
         |count| format!("\nmeson: {count} bytes are missing here: they did not reach the store\n");
     let text = logs.read(&out, 1, 100).await.unwrap().with_notes(1);
     assert_eq!(text, format!("ne{}two{}three", note(7), note(2)));
+}
+
+#[tokio::test]
+async fn reader_continues_after_its_listed_segments_are_joined() {
+    let fixture = fixture();
+    let (logs, out) = (LogStore::new(&fixture.store), key("train", "stdout"));
+    for (offset, text) in [(0, "ab"), (2, "cd"), (4, "ef"), (6, "gh"), (8, "ij")] {
+        append(&logs, &out, offset, text).await;
+    }
+    assert_eq!(read(&logs, &out, 0, 3).await, ("abc".into(), 3));
+    assert_eq!(read(&logs, &out, 3, 2).await, ("de".into(), 5));
+    logs.compact(&out).await.unwrap();
+    assert_eq!(read(&logs, &out, 5, 100).await, ("fghij".into(), 10));
 }

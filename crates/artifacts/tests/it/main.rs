@@ -10,6 +10,7 @@ mod cache;
 mod collecting;
 mod common;
 mod conformance;
+mod log_packs;
 mod logs;
 mod pieces;
 mod races;

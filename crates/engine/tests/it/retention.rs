@@ -86,10 +86,10 @@ async fn run_is_deleted_after_its_retention_time() {
             .await
             .len()
             == 2
-            && logs.list("short-1").await.unwrap().is_empty()
+            && logs.list("short-1".into()).await.unwrap().is_empty()
     })
     .await;
-    assert_eq!(logs.list("long-1").await.unwrap().len(), 1);
+    assert_eq!(logs.list("long-1".into()).await.unwrap().len(), 1);
     assert_eq!(
         world.engine.summary(&kept).await.unwrap().state,
         "succeeded"

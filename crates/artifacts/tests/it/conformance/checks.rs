@@ -24,6 +24,7 @@ pub(super) async fn all(place: &Place) {
     store.check_features(async |_| ()).await.unwrap();
     tokio::join!(
         Box::pin(crate::logs::suite(&store)),
+        Box::pin(crate::log_packs::suite(&store)),
         Box::pin(crate::areas::check(&store)),
         Box::pin(logs_appear_at_once(place.open("logs"))),
         Box::pin(one_machine_wins_a_conditional_write(place.open("marker"))),
@@ -142,7 +143,7 @@ async fn logs_appear_at_once(stores: [BlobStore; 2]) {
     writer.append(&out, 0, "one ".into()).await.unwrap();
     let (one, two) = tokio::join!(reader.delete_run(&out.run), writer.delete_run(&out.run));
     assert!([one, two].map(unless_stale).iter().any(Option::is_some));
-    assert_eq!(reader.list(&out.run).await.unwrap(), []);
+    assert_eq!(reader.list(out.run.as_str().into()).await.unwrap(), []);
 }
 
 async fn one_machine_wins_a_conditional_write([one, two]: [BlobStore; 2]) {
