@@ -40,6 +40,7 @@ mod interface;
 mod limits;
 mod local_space;
 mod log_search;
+mod log_uploads;
 mod logs;
 mod openapi;
 mod options;

@@ -1,23 +1,26 @@
-//! Output of steps. Executors send it while the step runs; users read it.
+//! Lists and reads the output of steps.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Path, Payload, Query};
-use meson_artifacts::{Error, LogChunk, LogInfo, LogKey, Stores};
+use actix_web::web::{Data, Path, Query};
+use futures::{StreamExt, TryStreamExt};
+use meson_artifacts::{Error, LogChunk, LogInfo, LogKey, LogScope, Stores};
 use meson_core::ids::{IdError, RunId, TaskId};
-use meson_protocol::api::LogView;
+use meson_engine::ErrorKind;
+use meson_protocol::api::{LogChanges, LogView};
 use meson_protocol::curves::METRICS;
 use meson_protocol::logs::{END, LogEnd, ORDER};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::Place;
-use crate::bundles::read as read_body;
 use crate::error::{Refusal, Response};
 use crate::limits::MAX_LOG_BYTES;
 use crate::options::ApiOptions;
 use crate::runs::run_id;
+
+const PARALLEL_LISTINGS: usize = 16;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -31,13 +34,25 @@ pub(crate) struct OffsetQuery {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct AppendQuery {
-    /// Position of the first byte.
+pub(crate) struct ScopeQuery {
+    /// Only this step.
+    step: Option<String>,
+    /// Only this iteration, like `3`, or `2-17` in nested loops.
+    iteration: Option<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ChangesQuery {
+    /// Only this step.
+    step: Option<String>,
+    /// Only this iteration, like `3`, or `2-17` in nested loops.
+    iteration: Option<String>,
+    /// The `next` of the previous response. Without it, the response has all logs.
+    after: Option<String>,
+    /// Seconds to wait if no log has changed.
     #[serde(default)]
-    offset: u64,
-    /// The body repeats earlier parts, which can be deleted.
-    #[serde(default)]
-    merge: bool,
+    wait: u64,
 }
 
 pub(crate) fn task_id(task: &str) -> Result<TaskId, Refusal> {
@@ -46,38 +61,29 @@ pub(crate) fn task_id(task: &str) -> Result<TaskId, Refusal> {
 }
 
 pub(crate) fn key(task: &str, stream: &str) -> Result<LogKey, Refusal> {
-    let task = task_id(task)?;
-    if !matches!(stream, "stdout" | "stderr" | ORDER | METRICS) {
-        return Err(Refusal::bad_request(
+    stream_of(&task_id(task)?, stream)
+}
+
+/// Refuses a stream that executors do not write.
+pub(crate) fn stream_of(task: &TaskId, stream: &str) -> Result<LogKey, Refusal> {
+    match stream {
+        "stdout" | "stderr" | ORDER | METRICS => Ok(key_of(task, stream)),
+        _ => Err(Refusal::bad_request(
             format!("unknown stream {stream:?}"),
             "use stdout or stderr",
-        ));
+        )),
     }
-    Ok(LogKey {
+}
+
+pub(crate) fn key_of(task: &TaskId, stream: &str) -> LogKey {
+    LogKey {
         run: task.run.to_string(),
         step: task.step.clone(),
         iteration: task.path.to_string(),
         attempt: task.attempt.0,
         rank: task.rank,
         stream: stream.to_owned(),
-    })
-}
-
-pub(crate) async fn append(
-    place: Place,
-    path: Path<(String, String)>,
-    query: Query<AppendQuery>,
-    body: Payload,
-) -> Response {
-    let key = key(&path.0, &path.1)?;
-    let bytes = read_body(body, MAX_LOG_BYTES, "a part of a log").await?;
-    let logs = place.logs(&key.run).await?;
-    let stored = match query.merge {
-        true => logs.merge(&key, query.offset, bytes).await,
-        false => logs.append(&key, query.offset, bytes).await,
-    };
-    stored.map_err(|error| Refusal::store("store a log", &error))?;
-    Ok(HttpResponse::NoContent().finish())
+    }
 }
 
 /// Returns the bytes from `offset` on. The header `Meson-Next-Offset` has the offset for the next request. A line
@@ -136,22 +142,79 @@ pub(crate) async fn searched<T>(
     result.map_err(|error| Refusal::store(action, &error))
 }
 
-pub(crate) async fn list(state: Data<ApiOptions>, run: Path<String>) -> Response {
+pub(crate) async fn list(
+    state: Data<ApiOptions>,
+    run: Path<String>,
+    query: Query<ScopeQuery>,
+) -> Response {
     let run = run_id(&run)?;
-    let logs = state.stores.logs_of_run(run.as_str()).await;
-    listed(
-        &state,
-        &run,
-        logs,
-        state.engine.attempts_without_store(&run).await?,
-    )
-    .await
+    let scope = LogScope {
+        run: run.as_str(),
+        step: query.step.as_deref(),
+        iteration: query.iteration.as_deref(),
+    };
+    Ok(HttpResponse::Ok().json(views_in(&state, &run, scope).await?))
+}
+
+pub(crate) async fn changes(
+    state: Data<ApiOptions>,
+    run: Path<String>,
+    query: Query<ChangesQuery>,
+) -> Response {
+    let run = run_id(&run)?;
+    let scope = LogScope {
+        run: run.as_str(),
+        step: query.step.as_deref(),
+        iteration: query.iteration.as_deref(),
+    };
+    let after = query
+        .after
+        .as_deref()
+        .map(str::parse)
+        .transpose()
+        .map_err(|_| {
+            Refusal::bad_request("invalid `after`", "use the `next` of the previous response")
+        })?;
+    let changed = state
+        .engine
+        .changed_logs(&run, after, Duration::from_secs(query.wait));
+    // The store has the logs, also while their shard has no leader.
+    let changed = match changed.await {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Err(error.into()),
+        changed => changed.ok(),
+    };
+    let next = changed.as_ref().map(|it| it.next.to_string());
+    let logs = match changed.and_then(|it| it.tasks) {
+        None => views_in(&state, &run, scope).await?,
+        Some(tasks) => {
+            let tasks = tasks
+                .iter()
+                .filter(|it| scope.has(&it.step, &it.path.to_string()));
+            let views = futures::stream::iter(tasks).map(|it| views_of_task(&state, it));
+            views.buffered(PARALLEL_LISTINGS).try_concat().await?
+        }
+    };
+    Ok(HttpResponse::Ok().json(LogChanges { next, logs }))
 }
 
 pub(crate) async fn list_of_task(state: Data<ApiOptions>, task: Path<String>) -> Response {
-    let (key, task) = (key(&task, "stdout")?, task_id(&task)?);
-    let stores = &state.stores;
-    let logs = if stores.are_several() && state.engine.is_writing_logs(&task).await {
+    Ok(HttpResponse::Ok().json(views_of_task(&state, &task_id(&task)?).await?))
+}
+
+async fn views_in(
+    state: &ApiOptions,
+    run: &RunId,
+    scope: LogScope<'_>,
+) -> Result<Vec<LogView>, Refusal> {
+    let logs = state.stores.logs_in(scope).await;
+    let mut lost = state.engine.attempts_without_store(run).await?;
+    lost.retain(|(it, _)| scope.has(&it.step, &it.path.to_string()));
+    listed(state, run, logs, lost).await
+}
+
+async fn views_of_task(state: &ApiOptions, task: &TaskId) -> Result<Vec<LogView>, Refusal> {
+    let (key, stores) = (key_of(task, "stdout"), &state.stores);
+    let logs = if stores.are_several() && state.engine.is_writing_logs(task).await {
         let home = stores.of(&state.engine.home_of_run(&task.run));
         stores.logs_of_live_task(home, &key).await
     } else {
@@ -165,7 +228,7 @@ pub(crate) async fn list_of_task(state: Data<ApiOptions>, task: Path<String>) ->
     let lost = lost
         .filter(|(it, _)| *it == task.first())
         .map(|(_, problem)| (task.clone(), problem));
-    listed(&state, &task.run, logs, lost.collect()).await
+    listed(state, &task.run, logs, lost.collect()).await
 }
 
 /// Returns the logs that were found, and an empty one with its problem for each task whose store is down.
@@ -174,7 +237,7 @@ async fn listed(
     run: &RunId,
     logs: Result<Vec<LogInfo>, Error>,
     mut lost: Vec<(TaskId, String)>,
-) -> Response {
+) -> Result<Vec<LogView>, Refusal> {
     let views = async { views(&state.stores, run, &logs?).await };
     let mut views = views
         .await
@@ -196,7 +259,7 @@ async fn listed(
     views.sort_by(|a, b| {
         (&a.step, &a.iteration, a.attempt).cmp(&(&b.step, &b.iteration, b.attempt))
     });
-    Ok(HttpResponse::Ok().json(views))
+    Ok(views)
 }
 
 /// Returns the streams of users, with the facts from the hidden ones. `logs` is sorted.

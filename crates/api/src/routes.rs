@@ -21,14 +21,16 @@ use meson_protocol::task::{
 use utoipa::openapi::path::ParameterIn;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::access::{AUTHORITY_ROUTE, Permission, Reads, URLS_ROUTE, WORKER_ROUTE, authorize};
+use crate::access::{
+    AUTHORITY_ROUTE, LOGS_ROUTE, Permission, Reads, URLS_ROUTE, WORKER_ROUTE, authorize,
+};
 use crate::destination::Destination;
 use crate::error::{Refusal, Response};
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
-    aliases, artifacts, bundles, cluster, gates, inputs, interface, log_search, logs, openapi,
-    owners, pause, pools, reports, run_names, runs, secrets, sign_in, sign_on, slots, stacks,
-    store, stream, sweeps, tasks, tokens, training, uploads, whose, workflows,
+    aliases, artifacts, bundles, cluster, gates, inputs, interface, log_search, log_uploads, logs,
+    openapi, owners, pause, pools, reports, run_names, runs, secrets, sign_in, sign_on, slots,
+    stacks, store, stream, sweeps, tasks, tokens, training, uploads, whose, workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -81,7 +83,8 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/runs/{run}/changes", VIEWER, OF_RUN, "Show what changed since the workflow last succeeded", to(runs::changes)).returns::<RunChanges>(),
         get("/v1/stream", VIEWER, FILTERED, "Follow runs and workflows as server-sent events", to(stream::open)).query::<stream::StreamQuery>().returns_media("text/event-stream"),
         get("/v1/runs/{run}/events", VIEWER, OF_RUN, "List the events of a run; `wait` waits for new ones", to(runs::events)).query::<runs::EventsQuery>().lists::<EventView>(),
-        get("/v1/runs/{run}/logs", VIEWER, OF_RUN, "List the logs of a run", to(logs::list)).lists::<LogView>(),
+        get("/v1/runs/{run}/logs", VIEWER, OF_RUN, "List the logs of a run", to(logs::list)).query::<logs::ScopeQuery>().lists::<LogView>(),
+        get("/v1/runs/{run}/logs/changes", VIEWER, OF_RUN, "List the logs that have changed; `wait` waits for one, or for the end of the run", to(logs::changes)).query::<logs::ChangesQuery>().returns::<LogChanges>(),
         get("/v1/runs/{run}/curves", VIEWER, OF_RUN, "Get the metrics of steps over time, as points for charts", to(training::curves)).query::<training::CurvesQuery>().returns::<RunCurves>(),
         get("/v1/runs/{run}/cost", VIEWER, OF_RUN, "Show what a run has reserved and left unused, with its price", to(training::cost)).returns::<RunCost>(),
         get("/v1/runs/{run}/scores", VIEWER, OF_RUN, "Get the settings of a run, and the last, lowest and highest value of its metrics", to(training::scores)).query::<training::ScoresQuery>().returns::<RunScores>(),
@@ -110,9 +113,10 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/signals/{name}", AUTHOR, NO_OWNER, "Send a signal to waiting steps and triggers", to(gates::signal)).takes::<SendSignal>().returns::<SignalSent>(),
         get("/v1/approvals", VIEWER, FILTERED, "List the steps that wait for a decision", to(gates::approvals)).query::<gates::ApprovalsQuery>().returns::<Page<ApprovalView>>(),
         post("/v1/runs/{run}/steps/{step}/decision", AUTHOR, OF_RUN, "Approve or reject a step that waits for a decision", to(gates::decide)).takes::<DecideApproval>().returns::<Empty>(),
-        get("/v1/tasks/{task}/logs", VIEWER, OF_TASK, "List the logs of a task", to(logs::list_of_task)).lists::<LogView>(),
+        get(LOGS_ROUTE, VIEWER, OF_TASK, "List the logs of a task", to(logs::list_of_task)).lists::<LogView>(),
+        post(LOGS_ROUTE, TASK, NO_OWNER, "Store the whole logs of short attempts", to(log_uploads::put_whole)).takes_media(BYTES).returns_nothing(204),
         get("/v1/tasks/{task}/logs/{stream}", VIEWER, OF_TASK, "Read a log from `offset` on", to(logs::read)).query::<logs::OffsetQuery>().returns_media(BYTES),
-        post("/v1/tasks/{task}/logs/{stream}", TASK, NO_OWNER, "Append to a log", to(logs::append)).query::<logs::AppendQuery>().takes_media(BYTES).returns_nothing(204),
+        post("/v1/tasks/{task}/logs/{stream}", TASK, NO_OWNER, "Append to a log", to(log_uploads::append)).query::<log_uploads::AppendQuery>().takes_media(BYTES).returns_nothing(204),
         get("/v1/tasks/{task}/logs/{stream}/search", VIEWER, OF_TASK, "Find a text, a regular expression or errors in a log", to(log_search::search)).query::<log_search::SearchQuery>().returns::<LogMatches>(),
         get("/v1/tasks/{task}/report/{file}", VIEWER, OF_TASK, "Read the report of a task, `report.md`, or one of its images", to(reports::get)).returns_media(BYTES),
         put("/v1/tasks/{task}/report/{file}", TASK, NO_OWNER, "Store a file of a report", to(reports::put)).takes_media(BYTES).returns_nothing(204),

@@ -28,6 +28,9 @@ impl ClusterVersion {
     /// The [context](crate::run::Context) of a run, repeats of a day, and the records of versions.
     pub const DAYS: Self = Self::V7;
 
+    /// Objects in the store with the logs of many attempts.
+    pub const LOG_PACKS: Self = Self::V7;
+
     /// The lowest version at which this release works. A leader raises its shard to it before any other change.
     ///
     /// The previous release knows it, so a coordinator can go back. No code asks for a feature up to this version.

@@ -61,6 +61,7 @@ pub use foundation::{clock, error, metrics, options};
 pub use jobs::agreement::stores::new_store_id;
 pub use jobs::retention::ownership::StoredState;
 pub use machine::ShardMachine;
+pub use routing::log_news::{ChangedLogs, LogPosition};
 pub use runs::attempts::AttemptAccess;
 pub use runs::curves;
 /// The pure state machine of an attempt, for simulations.

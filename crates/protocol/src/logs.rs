@@ -1,11 +1,42 @@
-//! Two hidden streams of a task, beside `stdout` and `stderr`.
+//! Two hidden streams of a task, beside `stdout` and `stderr`, and the message with the logs of many short attempts.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use meson_core::ids::TaskId;
 use serde::{Deserialize, Serialize};
+
+use crate::token::Secret;
+
+/// An executor holds new output for this time, so that one request can contain more of it.
+pub const COLLECT_FOR: Duration = Duration::from_millis(300);
+/// Maximum size of an encoded [`WholeLogs`], in bytes.
+pub const MAX_WHOLE_BYTES: usize = 1 << 20;
 
 /// Has a [`Turn`] for each change between stdout and stderr. The executor writes it.
 pub const ORDER: &str = "order";
 /// Has a [`LogEnd`] if a coordinator doubts that the log is complete.
 pub const END: &str = "end";
+
+/// The body of `POST /v1/tasks/{task}/logs`. All attempts belong to the run of that task.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct WholeLogs(pub Vec<WholeLog>);
+
+/// The streams of an ended attempt, of which no part has been sent.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct WholeLog {
+    pub task: TaskId,
+    pub token: Secret,
+    /// By their names.
+    pub streams: BTreeMap<String, Bytes>,
+    /// An encoded [`Summary`](crate::curves::Summary).
+    pub summary: Option<Bytes>,
+}
+
+crate::wire::framed! {
+    WholeLogs, "the logs of short attempts", MAX_WHOLE_BYTES;
+}
 
 /// One stream has reached an offset. The next bytes came from the other stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

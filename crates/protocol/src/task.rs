@@ -85,6 +85,9 @@ pub struct WorkerTerms {
     /// Whether the worker may ask for a window.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allows_window: bool,
+    /// Whether all coordinators take and read [`WholeLogs`](crate::logs::WholeLogs).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_whole_logs: bool,
 }
 
 impl TaskPayload {

@@ -182,6 +182,7 @@ impl Simulation {
             pool: "default".to_owned(),
             life: Duration::from_secs(40),
             allows_window: self.has_loops && self.random.random_ratio(7, 8),
+            allows_whole_logs: false,
         });
         payload.encode().unwrap_or_default()
     }

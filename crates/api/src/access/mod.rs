@@ -62,6 +62,9 @@ const MAX_LOOKUPS: usize = 8;
 /// A worker has the token of its first attempt, which has ended. Only its broker knows whether the worker still exists.
 pub(crate) const WORKER_ROUTE: &str = "/v1/tasks/{task}/worker";
 
+/// The logs of ended attempts.
+pub(crate) const LOGS_ROUTE: &str = "/v1/tasks/{task}/logs";
+
 /// Uploads of logs and workers outlive their attempt, and need the addresses too.
 pub(crate) const URLS_ROUTE: &str = "/v1/tasks/{task}/coordinators";
 
@@ -163,6 +166,7 @@ impl Access {
             let purpose = match request.match_pattern().as_deref() {
                 Some(URLS_ROUTE | AUTHORITY_ROUTE) => return Ok(Caller::Task(None)),
                 Some(WORKER_ROUTE) => attempts::Purpose::Worker,
+                Some(LOGS_ROUTE) => attempts::Purpose::Log,
                 _ if request.match_info().get("stream").is_some() => attempts::Purpose::Log,
                 _ => attempts::Purpose::Any,
             };

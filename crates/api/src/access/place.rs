@@ -6,6 +6,7 @@ use actix_web::dev::Payload;
 use actix_web::http::StatusCode;
 use actix_web::{FromRequest, HttpMessage, HttpRequest};
 use meson_artifacts::{Area, BlobStore, LogStore, Store};
+use meson_core::ids::TaskId;
 use meson_core::owner::Owner;
 use meson_core::residency::Residency;
 use meson_protocol::token::DataPlace;
@@ -55,6 +56,15 @@ impl Place {
                 place.residency
             ))),
         }
+    }
+
+    /// Does the same for a further attempt in a request, which has its own token. That attempt may have ended at any time.
+    pub(crate) fn of_token(
+        state: &ApiOptions,
+        task: &TaskId,
+        token: &str,
+    ) -> Result<Self, Refusal> {
+        Self::of_attempt(state, super::attempts::verify(&state.engine, task, token)?)
     }
 
     /// Refuses data for a place that is not the cluster's store. A signed request would not pass its gate.

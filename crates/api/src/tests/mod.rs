@@ -6,6 +6,7 @@ mod bad_input;
 mod errors;
 mod interface;
 mod log_search;
+mod logs;
 mod metrics;
 mod openapi;
 mod privacy;

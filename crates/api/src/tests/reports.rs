@@ -1,16 +1,11 @@
 //! Reports of steps over HTTP.
 
-use std::time::Duration;
-
 use actix_web::http::Method;
 use meson_artifacts::LogKey;
-use meson_core::definition::{Command, NodeKind, StepKind};
-use meson_core::expression::Template;
-use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
 use meson_protocol::token::DataPlace;
 
-use super::access::workflow;
+use super::logs::live_attempt;
 use super::server::{Server, secret};
 
 #[actix_web::test]
@@ -47,17 +42,8 @@ async fn report_is_served_without_rights_for_scripts() {
 #[actix_web::test]
 async fn run_names_steps_with_a_report() {
     let server = Server::start(false).await;
-    let mut request = workflow("", "");
-    if let NodeKind::Step(step) = &mut request.definition.nodes[0].kind {
-        step.kind = StepKind::Command(Command::Shell(Template("true".to_owned())));
-    }
-    let run = server.engine.submit(request).await.unwrap().id;
-    let task: TaskId = format!("{run}.a.1").parse().unwrap();
-    // The run is accepted a moment before its first attempt exists.
-    while server.engine.attempt(&task).await.unwrap().is_none() {
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-    let has_report = async || server.engine.run(&run).await.unwrap().run.steps[0].has_report;
+    let task = live_attempt(&server).await;
+    let has_report = async || server.engine.run(&task.run).await.unwrap().run.steps[0].has_report;
     let upload = async |file: &str, token: String| {
         let request = server.put(&format!("/v1/tasks/{task}/report/{file}"));
         let sent = request.bearer_auth(token).body("# Loss").send();

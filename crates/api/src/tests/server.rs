@@ -111,6 +111,10 @@ impl Server {
         self.client.put(format!("{}{path}", self.url))
     }
 
+    pub(super) fn post(&self, path: &str) -> RequestBuilder {
+        self.client.post(format!("{}{path}", self.url))
+    }
+
     pub(super) async fn send(
         &self,
         method: &Method,

@@ -6,6 +6,7 @@ use meson_core::ids::TaskId;
 use meson_protocol::logs::LogEnd;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tokio_util::task::task_tracker::{TaskTracker, TaskTrackerToken};
 
 use crate::foundation::lock;
 
@@ -14,12 +15,14 @@ use crate::foundation::lock;
 const MAX_LOGS: usize = 16_384;
 
 pub(crate) type EndedAttempts = mpsc::Receiver<(TaskId, Instant)>;
-pub(crate) type ShortLogs = mpsc::Receiver<(TaskId, LogEnd)>;
+pub(crate) type ShortLogs = mpsc::Receiver<(TaskId, LogEnd, TaskTrackerToken)>;
 
 /// Notifies the retention tasks of ended attempts.
 pub(crate) struct CleanupQueue {
     ended: mpsc::Sender<(TaskId, Instant)>,
-    short: mpsc::Sender<(TaskId, LogEnd)>,
+    short: mpsc::Sender<(TaskId, LogEnd, TaskTrackerToken)>,
+    /// Has a token for each short log that has no mark yet.
+    unmarked: TaskTracker,
     receivers: Mutex<Option<(EndedAttempts, ShortLogs)>>,
 }
 
@@ -27,9 +30,13 @@ impl CleanupQueue {
     pub(crate) fn new() -> Self {
         let (ended, receiver) = mpsc::channel(MAX_LOGS);
         let (short, short_logs) = mpsc::channel(MAX_LOGS);
+        let unmarked = TaskTracker::new();
+        // Otherwise a wait would never end.
+        unmarked.close();
         Self {
             ended,
             short,
+            unmarked,
             receivers: Mutex::new(Some((receiver, short_logs))),
         }
     }
@@ -43,9 +50,14 @@ impl CleanupQueue {
 
     /// Reports that the end of a log may never reach the store.
     pub(crate) fn log_is_short(&self, task: TaskId, end: LogEnd) {
-        if let Err(error) = self.short.try_send((task, end)) {
+        if let Err(error) = self.short.try_send((task, end, self.unmarked.token())) {
             tracing::debug!(task = %error.into_inner().0, "cannot note that a log may be incomplete");
         }
+    }
+
+    /// Waits until each short log has its mark in a store.
+    pub(crate) async fn marks_written(&self) {
+        self.unmarked.wait().await;
     }
 
     /// Returns the receivers, once.

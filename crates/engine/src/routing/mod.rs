@@ -18,6 +18,7 @@ mod declare;
 pub(crate) mod inbox;
 mod leader;
 mod leases;
+pub(crate) mod log_news;
 mod message;
 pub(crate) mod node;
 mod offers;

@@ -8,6 +8,7 @@ use tokio::sync::broadcast;
 
 use super::inbox::Inboxes;
 use super::leases::Leases;
+use super::log_news::LogNews;
 use super::offers::Offers;
 use super::updates::RunUpdates;
 use crate::cluster::Cluster;
@@ -28,6 +29,7 @@ pub(crate) struct Node {
 
 struct Inner {
     updates: RunUpdates,
+    log_news: LogNews,
     changes: broadcast::Sender<EntryChanges>,
     inboxes: Inboxes,
     leases: Leases,
@@ -46,6 +48,7 @@ impl Node {
     pub(crate) fn new(consensus: ConsensusNode, options: EngineOptions) -> Self {
         let inner = Inner {
             updates: RunUpdates::default(),
+            log_news: LogNews::default(),
             changes: broadcast::Sender::new(CHANGES),
             inboxes: Inboxes::default(),
             leases: Leases::default(),
@@ -63,6 +66,10 @@ impl Node {
 
     pub(crate) fn updates(&self) -> &RunUpdates {
         &self.inner.updates
+    }
+
+    pub(crate) fn log_news(&self) -> &LogNews {
+        &self.inner.log_news
     }
 
     /// The entries that leaders on this coordinator have changed.

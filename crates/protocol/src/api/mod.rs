@@ -58,8 +58,8 @@ pub use self::pools::{BreakerView, PoolView};
 pub use self::profile::{Amounts, Quantiles, StepProfile, WorkflowProfile};
 pub use self::runs::{
     AskVerdicts, CancelRun, DrawRunId, EventView, FailureView, FindRun, FoundRun, LiveAttempt,
-    LogView, PauseRun, RetryRun, RunAccepted, RunDetail, RunRetried, RunSummary, SkipStep,
-    SubmitRun, UndeliveredNotification,
+    LogChanges, LogView, PauseRun, RetryRun, RunAccepted, RunDetail, RunRetried, RunSummary,
+    SkipStep, SubmitRun, UndeliveredNotification,
 };
 pub use self::secrets::{SecretView, SetSecret};
 pub use self::settings::{KnownStore, NodeSettings, SettingsView, SharedSettings};

@@ -404,3 +404,12 @@ pub struct LogView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<String>,
 }
+
+/// The logs of a run that may have changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LogChanges {
+    /// The `after` of the next request. It is missing while the shard of the run does not answer, and `logs` then has all logs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    pub logs: Vec<LogView>,
+}

@@ -1513,6 +1513,11 @@ class LiveAttempt(TypedDict):
     usage: NotRequired[Optional[Usage]]
 
 
+class LogChanges(TypedDict):
+    logs: list[LogView]
+    next: NotRequired[Optional[str]]
+
+
 class Loss(TypedDict):
     danger: NotRequired[Optional[Danger]]
     kind: PartKind

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use meson_actors::crash;
 use meson_core::run::{Input, RunEvent, RunState};
 use meson_core::version::ClusterVersion;
-use meson_protocol::logs::LogEnd;
+use meson_protocol::logs::{COLLECT_FOR, LogEnd};
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
@@ -98,7 +98,10 @@ impl RunActor {
             }
             let Some(input) = self.inbox.pop() else { break };
             if let Input::Ended {
-                instance, attempt, ..
+                instance,
+                attempt,
+                usage,
+                ..
             } = &input.input
             {
                 batch.first_end.get_or_insert(input.received);
@@ -106,7 +109,11 @@ impl RunActor {
                     self.killing.remove(&task);
                     // Only attempts with a process report their end, and only they have a log.
                     if input.reply.is_some() {
-                        self.seed.node.cleanup().attempt_ended(task);
+                        self.seed.node.log_news().add(&task);
+                        if usage.is_none_or(|it| u128::from(it.wall_ms) >= COLLECT_FOR.as_millis())
+                        {
+                            self.seed.node.cleanup().attempt_ended(task);
+                        }
                     }
                 }
             }

@@ -10,6 +10,7 @@ use meson_broker::messages::{Acknowledge, Adopt, Confirm, Enqueue, Kill};
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::matching::Shape;
 use meson_core::run::{Failure, FailureClass, Input, LaunchKind, LaunchSpec, Outcome, Seat};
+use meson_core::version::ClusterVersion;
 use meson_protocol::task::{TaskPayload, WorkerTerms};
 
 use super::actor::StepActor;
@@ -193,6 +194,7 @@ impl StepActor {
             pool,
             life,
             allows_window: true,
+            allows_whole_logs: node.peer_table().version() >= Some(ClusterVersion::LOG_PACKS),
         })
     }
 

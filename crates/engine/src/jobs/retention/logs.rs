@@ -36,7 +36,7 @@ pub(super) async fn merge((stores, ended): (Stores, Arc<Mutex<EndedAttempts>>)) 
 /// Writes each mark when the store is available. A mark is lost if this coordinator stops before.
 pub(super) async fn mark((stores, short): (Stores, Arc<Mutex<ShortLogs>>)) {
     let mut short = short.lock().await;
-    while let Some((task, end)) = short.recv().await {
+    while let Some((task, end, _unmarked)) = short.recv().await {
         let key = LogKey {
             run: task.run.to_string(),
             step: task.step.clone(),

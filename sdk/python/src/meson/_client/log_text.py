@@ -18,7 +18,7 @@ def blocks(client: Client, task: str, stream: str) -> Iterator[bytes]:
 
 def read(client: Client, run: str, steps: list[str]) -> str:
     """Returns the streams of all attempts of some steps. If there are several, each gets a heading."""
-    logs = [it for it in client.get(path("runs", run, "logs")) if it["step"] in steps]
+    logs = client.get(path("runs", run, "logs"), {"step": steps[0]} if len(steps) == 1 else {})
     logs.sort(
         key=lambda it: (steps.index(it["step"]), [int(n) for n in it["iteration"].split("-") if n], it["attempt"])
     )
