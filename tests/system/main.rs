@@ -30,6 +30,7 @@ mod released;
 mod runs;
 mod secrets;
 mod secure;
+mod short_logs;
 mod sign_on;
 mod sizing;
 mod slurm;

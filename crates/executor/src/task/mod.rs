@@ -91,6 +91,7 @@ use crate::setup::gpus::Claim;
 use crate::setup::secrets::Secrets;
 use crate::setup::storage::Storage;
 use crate::telemetry::logs::Logs;
+use crate::telemetry::logs::batch::Batch;
 use crate::telemetry::report::Report;
 
 pub use program::Inherited;
@@ -133,12 +134,13 @@ impl Context {
     }
 }
 
-/// Runs an attempt to its end.
+/// Runs an attempt to its end. If it is short, its logs go into the `batch`.
 pub async fn run(
     context: Arc<Context>,
     mut payload: Box<TaskPayload>,
     mut stop: StopSignal,
     events: EventSender,
+    batch: Option<Batch>,
 ) {
     if meson_protocol::check::is_check(&payload.spec) {
         let outcome = Box::pin(check::run(&payload, &mut stop, &events)).await;
@@ -174,7 +176,7 @@ pub async fn run(
         (None, None) => Arc::new(context.retention.folder(&payload, own_layout.root())),
     };
     let logs_folder = sandbox.join(LOGS).join(events.task());
-    let outcome = match open(&context, &payload, &logs_folder, events.task()) {
+    let outcome = match open(&context, &payload, &logs_folder, events.task(), batch) {
         Err(failure) => Outcome::failed(failure),
         Ok((coordinators, logs)) => {
             let met = if context.settings.is_job && payload.spec.hosts.len() > 1 {
@@ -210,7 +212,10 @@ pub async fn run(
                         is_doubtful: &AtomicBool::new(false),
                         has_saved: &AtomicBool::new(false),
                     };
-                    let outcome = Box::pin(attempt.run(&mut stop)).await;
+                    let outcome = tokio::select! {
+                        outcome = Box::pin(attempt.run(&mut stop)) => outcome,
+                        never = logs.upload_soon() => never,
+                    };
                     if let Some(shared) = &shared {
                         Box::pin(spark::delete_shared_folder(&attempt, shared.clone())).await;
                     }
@@ -225,7 +230,9 @@ pub async fn run(
                 let reason = failure.message.lines().next().unwrap_or_default();
                 logs.stderr.note(reason);
             }
-            let late_log = logs.close(matches!(outcome, Outcome::Killed(_))).await;
+            let late_log = logs
+                .close(&payload, matches!(outcome, Outcome::Killed(_)))
+                .await;
             if let Outcome::Completed(result) = &mut outcome {
                 result.late_log = late_log;
                 result.entered_at = ClusterSecret::entered_at(payload.token.expose());
@@ -262,12 +269,13 @@ fn open(
     payload: &TaskPayload,
     logs_folder: &Path,
     task: &str,
+    batch: Option<Batch>,
 ) -> Result<(Coordinators, Logs), TaskFailure> {
     let coordinators = Coordinators::of(&context.http, payload, task)?;
     retention::remove_old(logs_folder).map_err(|error| prepare::no_folder(logs_folder, &error))?;
     let is_one = payload.spec.options.one_log;
     let (settings, uploads) = (&context.settings, &context.log_uploads);
-    let logs = Logs::create(logs_folder, settings, &coordinators, uploads, is_one);
+    let logs = Logs::create(logs_folder, settings, &coordinators, uploads, is_one, batch);
     Ok((coordinators, logs))
 }
 

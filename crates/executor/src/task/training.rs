@@ -564,8 +564,18 @@ impl<'a> Training<'a> {
     }
 
     async fn finish_metrics(&self) {
-        self.update_metrics().await;
-        let Attempt { payload, logs, .. } = self.attempt;
+        let Attempt {
+            payload,
+            logs,
+            coordinators,
+            ..
+        } = self.attempt;
+        self.read_metrics().await;
+        self.metrics
+            .lock()
+            .await
+            .upload_last(coordinators, logs)
+            .await;
         // After a failure, the last line of the log is its reason.
         if payload.spec.task.rank > 0
             && self.has_succeeded.load(Ordering::Relaxed)

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use meson_artifacts::Digest;
 use meson_core::search::{not_logged, returned_score};
 use meson_core::text::without_middle;
@@ -322,10 +323,27 @@ impl Metrics {
 
     /// Uploads the summary if it has changed, and returns the number of sent bytes.
     pub(crate) async fn upload(&mut self, coordinators: &Coordinators) -> usize {
+        match self.changed_summary() {
+            Some(body) => self.send(coordinators, body).await,
+            None => 0,
+        }
+    }
+
+    /// Does the same after the end of the step. The summary of a short attempt goes with its logs.
+    pub(crate) async fn upload_last(&mut self, coordinators: &Coordinators, logs: &Logs) {
+        match self.changed_summary() {
+            Some(body) if logs.hold_summary(&body) => self.values.has_changed = false,
+            Some(body) => drop(self.send(coordinators, body).await),
+            None => {}
+        }
+    }
+
+    fn changed_summary(&mut self) -> Option<Bytes> {
         let body = self.values.has_changed.then(|| self.values.summary.fit());
-        let Some(Ok(body)) = body.map(|it| it.map(bytes::Bytes::from)) else {
-            return 0;
-        };
+        body?.ok().map(Bytes::from)
+    }
+
+    async fn send(&mut self, coordinators: &Coordinators, body: Bytes) -> usize {
         let path = format!("/v1/tasks/{}/curves", coordinators.task());
         let limit = SEND_WITHIN + Duration::from_secs((body.len() / SENT_BYTES_PER_SECOND) as u64);
         let sent = coordinators.request(limit, |client, url| {

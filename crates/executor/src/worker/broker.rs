@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
-use meson_protocol::task::WorkerTerms;
-use meson_protocol::worker::{MAX_WORKER_BYTES, WorkerAnswer, WorkerRequest};
+use meson_protocol::task::{TaskResult, WorkerTerms};
+use meson_protocol::worker::{MAX_WORKER_BYTES, Success, WorkerAnswer, WorkerRequest};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::client::coordinators::{self, Coordinators};
 use crate::client::retry::Retry;
 use crate::mutex::lock;
+use crate::telemetry::logs::batch::Batch;
 use crate::worker::window::Window;
 
 /// A worker without a window ends if no coordinator answers for this time. The resource manager then keeps its result.
@@ -99,15 +100,28 @@ impl Broker {
         }
     }
 
-    /// Sends the reports of a window, one at a time. Never returns.
-    pub(crate) async fn send_reports(&self, window: &SharedWindow) {
+    pub(crate) fn allows_whole_logs(&self) -> bool {
+        self.terms.allows_whole_logs
+    }
+
+    /// Sends the reports of a window, one at a time, each after the logs of its successes. Never returns.
+    pub(crate) async fn send_reports(&self, window: &SharedWindow, logs: &Batch) {
         loop {
             let pause = window.lock().report_at().saturating_sub(window.now());
             if pause > 0 {
                 let _ = timeout(Duration::from_millis(pause), window.drained.notified()).await;
                 continue;
             }
-            let report = window.lock().report(window.now());
+            let mut report = window.lock().report(window.now());
+            logs.flush().await;
+            if logs.is_late() {
+                // The waiting logs need memory.
+                window.lock().close();
+                report
+                    .successes
+                    .iter_mut()
+                    .for_each(|it| note_late_log(it, logs));
+            }
             let request =
                 WorkerRequest::of_window(self.terms.pool.clone(), self.worker.clone(), report);
             let answer = self.ask(&request).await;
@@ -142,5 +156,16 @@ impl Broker {
         let answer = coordinators::body(response, MAX_WORKER_BYTES).await;
         let answer = answer.map_err(RequestError::Failed)?;
         WorkerAnswer::decode(&answer).map_err(|error| RequestError::Failed(error.to_string()))
+    }
+}
+
+fn note_late_log(success: &mut Success, logs: &Batch) {
+    if let Some(bytes) = logs.late_bytes(&success.task)
+        && let Ok(mut result) = TaskResult::decode(&success.result)
+    {
+        result.late_log = Some(bytes);
+        if let Ok(encoded) = result.encode() {
+            success.result = encoded.into();
+        }
     }
 }

@@ -16,12 +16,14 @@ use bytes::Bytes;
 use meson_protocol::task::TaskPayload;
 use meson_protocol::worker::WorkerAnswer;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::attempt::outcome::Outcome;
 use crate::attempt::runner::{EventSender, Stop, StopSignal, TaskEvent};
 use crate::client::coordinators::Coordinators;
 use crate::task::{self, Context};
+use crate::telemetry::logs::KILLED_WAITS;
+use crate::telemetry::logs::batch::Batch;
 use crate::worker::broker::{Broker, SharedWindow};
 use crate::worker::leftovers::Leftovers;
 
@@ -41,7 +43,7 @@ pub async fn run(
         Some(Broker::new(coordinators, terms, payload.spec.task.clone()))
     });
     let Some(broker) = broker else {
-        task::run(context, payload.clone(), stop, events).await;
+        task::run(context, payload.clone(), stop, events, None).await;
         return payload;
     };
     let mut worker = Worker {
@@ -50,6 +52,7 @@ pub async fn run(
         broker,
         stop,
         events: events.clone(),
+        batch: None,
     };
     let outcome = Box::pin(worker.run(&mut payload)).await;
     events.ended(outcome).await;
@@ -63,6 +66,8 @@ struct Worker {
     stop: StopSignal,
     /// Those of the task.
     events: EventSender,
+    /// Gets the logs of short attempts in a window.
+    batch: Option<Batch>,
 }
 
 /// The end of an attempt in a worker.
@@ -99,10 +104,16 @@ impl Worker {
                 },
                 Some(WorkerAnswer::Window(_)) => {
                     let (window, broker) = (SharedWindow::new(), self.broker.clone());
+                    let batch = Batch::new(&self.context.log_uploads);
+                    self.batch = broker.allows_whole_logs().then(|| batch.clone());
                     tokio::select! {
                         () = Box::pin(self.run_window(&window, payload, &mut last)) => {}
-                        () = broker.send_reports(&window) => {}
+                        () = broker.send_reports(&window, &batch) => {}
                     }
+                    let is_stopped = window.lock().is_stopped();
+                    self.finish_batch(&batch, is_stopped).await;
+                    let late_log = &mut last.outcome.result().late_log;
+                    *late_log = late_log.or(batch.late_bytes(&payload.spec.task));
                     window.lock().conclude(last.outcome.result());
                     break;
                 }
@@ -128,6 +139,9 @@ impl Worker {
             if !self.may_stay() {
                 window.lock().close();
             }
+            if self.batch.as_ref().is_some_and(Batch::delays_results) {
+                window.lock().keep_results();
+            }
             let next = window.lock().begin(window.now());
             let Some(next) = next else {
                 window.drained.notify_one();
@@ -148,6 +162,17 @@ impl Worker {
                 window.lock().stop();
             }
         }
+    }
+
+    /// Sends the last logs. After a request to stop, it waits only for a moment.
+    async fn finish_batch(&mut self, batch: &Batch, is_stopped: bool) {
+        if !is_stopped {
+            tokio::select! {
+                () = batch.flush() => return,
+                _ = self.stop.requested() => {}
+            }
+        }
+        let _ = timeout(KILLED_WAITS, batch.flush()).await;
     }
 
     fn may_stay(&self) -> bool {
@@ -178,7 +203,13 @@ impl Worker {
         let sender = EventSender::new(&payload.spec.task, sender);
         let payload_of_run = Box::new(payload.clone());
         // It deletes the files of the attempt after its last event.
-        tokio::spawn(task::run(context.clone(), payload_of_run, signal, sender));
+        tokio::spawn(task::run(
+            context.clone(),
+            payload_of_run,
+            signal,
+            sender,
+            self.batch.clone(),
+        ));
         let mut messages = None;
         let is_for_broker = payload.spec.resources.is_for_waiting() && !context.settings.is_job;
         let (outcome, is_stopped) = loop {

@@ -122,6 +122,15 @@ impl Window {
         self.close();
     }
 
+    pub fn is_stopped(&self) -> bool {
+        self.is_stopped
+    }
+
+    /// Restarts the wait for the commit of its results, unless it was stopped. The worker has not been able to report them yet.
+    pub fn keep_results(&mut self) {
+        self.ending_since = self.ending_since.filter(|_| self.is_stopped);
+    }
+
     /// Returns when the next report is due, once the last one has an answer or an error.
     pub fn report_at(&self) -> u64 {
         self.report_at

@@ -19,6 +19,8 @@ use crate::attempt::masking::Masker;
 const BUFFER_BYTES: usize = 64 << 10;
 /// The end of the stream that is kept in memory for the message of a failure.
 const TAIL_BYTES: usize = 4 << 10;
+/// A held stream gets its file when it exceeds this size.
+pub(super) const HELD_BYTES: usize = 16 << 10;
 /// A file grows up to this size if its rotation would delete bytes that are not uploaded.
 const BACKLOG_BYTES: u64 = 1 << 30;
 
@@ -49,6 +51,8 @@ struct State {
     /// This file is never opened again by its path, because a step may replace it by a link to another file.
     /// `None` before the first byte: many steps print nothing.
     file: Option<Arc<File>>,
+    /// The whole stream, while it is [held](Log::hold).
+    held: Option<Vec<u8>>,
     /// The previous file.
     rotated: Option<Arc<File>>,
     /// The offset of the current file in the stream.
@@ -137,6 +141,7 @@ impl Log {
     pub fn new(path: PathBuf, limit: u64) -> Self {
         let state = State {
             file: None,
+            held: None,
             rotated: None,
             base: 0,
             len: 0,
@@ -169,6 +174,37 @@ impl Log {
     /// Copies everything that is appended from now on to the output of this process.
     pub fn print(&self, stream: Stream) {
         self.state().copy = Some(stream);
+    }
+
+    /// Keeps a new stream in memory while it is short. Its file would cost more than a short step.
+    pub fn hold(&self) {
+        self.state().held = Some(Vec::new());
+    }
+
+    /// Returns the whole stream, if it is still held.
+    pub fn held(&self) -> Option<Bytes> {
+        self.state().held.as_deref().map(Bytes::copy_from_slice)
+    }
+
+    /// Moves a held stream to its file. If that fails, the next long write tries it again.
+    pub fn release(&self) {
+        let _ = self.write_held(&mut self.state());
+    }
+
+    fn write_held(&self, state: &mut State) -> io::Result<()> {
+        if let Some(held) = state.held.clone().filter(|it| !it.is_empty()) {
+            self.file(state)?.write_all_at(&held, 0)?;
+        }
+        state.held = None;
+        Ok(())
+    }
+
+    fn file<'s>(&self, state: &'s mut State) -> io::Result<&'s File> {
+        let file = state
+            .file
+            .take()
+            .map_or_else(|| new_file(&self.0.path), Ok)?;
+        Ok(state.file.insert(file))
     }
 
     /// Delays the rotation while it would delete bytes from `offset` on.
@@ -227,6 +263,14 @@ impl Log {
 
     fn write(&self, state: &mut State, bytes: &[u8]) -> io::Result<()> {
         let count = bytes.len() as u64;
+        if let Some(held) = &mut state.held
+            && held.len() + bytes.len() <= HELD_BYTES
+        {
+            held.extend_from_slice(bytes);
+            state.len += count;
+            return Ok(());
+        }
+        self.write_held(state)?;
         let limit = match state.needed < state.base {
             true => self.0.limit.max(BACKLOG_BYTES),
             false => self.0.limit,
@@ -240,11 +284,8 @@ impl Log {
             state.base += state.len;
             state.len = 0;
         }
-        let file = match &state.file {
-            Some(file) => file,
-            None => state.file.insert(new_file(&self.0.path)?),
-        };
-        file.write_all_at(bytes, state.len)?;
+        let offset = state.len;
+        self.file(state)?.write_all_at(bytes, offset)?;
         state.len += count;
         Ok(())
     }
@@ -283,6 +324,11 @@ impl Log {
     pub fn read(&self, offset: u64, max: usize) -> io::Result<Chunk> {
         let (file, start, end, offset) = {
             let state = self.state();
+            if let Some(held) = &state.held {
+                let rest = held.get(offset as usize..).unwrap_or_default();
+                let bytes = Bytes::copy_from_slice(&rest[..rest.len().min(max)]);
+                return Ok(Chunk { offset, bytes });
+            }
             let offset = offset.max(state.oldest);
             match &state.rotated {
                 Some(rotated) if offset < state.base => {
@@ -354,6 +400,22 @@ mod tests {
         assert!(log.read(225, 10).unwrap().bytes.is_empty());
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 2);
         assert_eq!(log.watch().borrow().bytes, 225);
+    }
+
+    #[test]
+    fn held_stream_gets_its_file_when_it_is_long() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("stdout");
+        let log = Log::new(path.clone(), 1 << 20);
+        log.hold();
+        log.append(b"first\n");
+        assert_eq!(log.held().unwrap(), "first\n");
+        assert_eq!(log.read(1, 3).unwrap().bytes, "irs");
+        assert!(!path.exists());
+        log.append(&[b'x'; HELD_BYTES]);
+        assert_eq!(log.held(), None);
+        assert_eq!(log.read(0, 7).unwrap().bytes, "first\nx");
+        assert_eq!(std::fs::read(path).unwrap().len(), 6 + HELD_BYTES);
     }
 
     #[test]

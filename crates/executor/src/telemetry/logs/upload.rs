@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meson_protocol::logs::COLLECT_FOR;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
@@ -14,9 +15,7 @@ use crate::client::retry::Retry;
 
 /// The largest part with new bytes.
 pub const CHUNK_BYTES: usize = 256 << 10;
-/// New bytes wait for this time, so that one request can contain more of them.
-const COLLECT_FOR: Duration = Duration::from_millis(300);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// This number of small parts is sent again as one.
 const MERGED_PARTS: u32 = 32;
 /// The largest body that coordinators accept.
