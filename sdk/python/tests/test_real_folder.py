@@ -67,6 +67,11 @@ def test_new_files_get_the_umask_of_the_shell(project, flags):
     assert (project.folder / "key").stat().st_mode & 0o777 == 0o600
 
 
+def test_stdout_and_stderr_stay_apart(project):
+    _, done = run(project, "--", "sh", "-c", "echo result; echo progress >&2; touch model")
+    assert done.stdout == "result\n" and "\nprogress\n" in done.stderr
+
+
 def test_cached_command_names_the_run_of_its_result(project):
     project.write({"train.sh": "echo trained"})
     (first, _), (_, again) = (run(project, "--option=cache=true", "--", "sh", "train.sh") for _ in range(2))

@@ -90,7 +90,7 @@ def test_failed_command_continues_in_its_own_folder(project):
     project.write({"train.py": script})
     command = ["--checkpoint=out", "--keep=out", "--", "python3", "train.py"]
     id, done = run(project, *command, code=1)
-    assert "not stored: large (2.0 MiB)" in done.stdout
+    assert "not stored: large (2.0 MiB)" in done.stderr
     assert fetch(project, id) == {"out/model": "epoch;"}
     project.write({"train.py": script + "    print('corrected')"})
     id, done = run(project, "--from", id, *command)

@@ -1,6 +1,5 @@
 """Observing changes no program. A step equals its shell, and is reused only if it was seen."""
 
-import re
 import subprocess
 
 import pytest
@@ -64,7 +63,7 @@ def compare(project, data, build, command, is_seen):
         assert value in in_shell.rpartition("exit")[0], in_shell
         # The path is in no argument, so only the observer can find it.
         done = project.start("mesonctl", "run", "--option=cache=true", "--", "sh", "run.sh", DATA=str(data))
-        assert re.sub(r"(?m)^meson: .*\n", "", done.stdout) == in_shell, done.stderr
+        assert done.stdout == in_shell, done.stderr
     done = project.start("mesonctl", "run", "--option=cache=true", "--", "sh", "run.sh", DATA=str(data))
     assert ("exit" not in done.stdout) == is_seen, done.stdout + done.stderr
 
@@ -117,7 +116,7 @@ def test_unseen_program_in_the_real_folder_needs_keep(project):
     project.write({"writer.c": '#include <stdio.h>\nint main() { return fputs("1", fopen("model", "w")) < 0; }'})
     project.run("cc", "-static", "writer.c", "-o", "writer")
     assert "name them with --keep" in run(project, "--name=static", "--", "./writer")[1].stderr
-    assert "keeping model" in run(project, "--keep=model", "--", "./writer")[1].stdout
+    assert "keeping model" in run(project, "--keep=model", "--", "./writer")[1].stderr
 
 
 def test_replaced_secret_and_changed_download_miss_the_cache(project, tmp_path_factory):

@@ -19,6 +19,8 @@ struct Cursor {
     /// The offset after `unread`.
     received: u64,
     unread: Bytes,
+    /// Whether its reader has left, as `head` does.
+    is_closed: bool,
 }
 
 impl Cursor {
@@ -34,7 +36,7 @@ impl Cursor {
         end: u64,
         to: &mut impl Write,
     ) -> Result<(), Failure> {
-        while self.offset() < end {
+        while self.offset() < end && !self.is_closed {
             if self.unread.is_empty() {
                 let (bytes, next) = read(client, path, self.received).await?;
                 if next <= self.received {
@@ -43,12 +45,13 @@ impl Cursor {
                 // With the note about a gap, the bytes have other offsets.
                 match next - self.received == bytes.len() as u64 {
                     true => self.unread = bytes,
-                    false => drop(to.write_all(&bytes)),
+                    false => self.is_closed = to.write_all(&bytes).is_err(),
                 }
                 self.received = next;
             }
             let wanted = usize::try_from(end.saturating_sub(self.offset())).unwrap_or(usize::MAX);
-            let _ = to.write_all(&self.unread.split_to(wanted.min(self.unread.len())));
+            let part = self.unread.split_to(wanted.min(self.unread.len()));
+            self.is_closed |= to.write_all(&part).is_err();
         }
         Ok(())
     }
@@ -78,14 +81,28 @@ pub(crate) struct Printed {
     turns: VecDeque<(usize, u64)>,
     /// The stream that the last turn has ended. The later bytes begin with the other one.
     ended: usize,
+    /// Whether stderr goes to the standard error of this process.
+    keeps_streams_apart: bool,
 }
 
 impl Printed {
+    pub(crate) fn new(keeps_streams_apart: bool) -> Self {
+        Self {
+            keeps_streams_apart,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn has_more(&self, sizes: [u64; 2]) -> bool {
         self.streams
             .iter()
             .zip(sizes)
             .any(|(it, size)| it.offset() < size)
+    }
+
+    /// Returns whether the standard output takes no more bytes.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.streams.iter().any(|it| it.is_closed)
     }
 
     /// Prints the streams up to these sizes. Without `has_order`, stderr comes first.
@@ -106,13 +123,16 @@ impl Printed {
                 .copy(client, &path(ORDER), u64::MAX, &mut lines)
                 .await?;
         }
-        let (paths, mut out) = (["stdout", "stderr"].map(path), std::io::stdout());
+        let paths = ["stdout", "stderr"].map(path);
+        let (mut out, mut errors) = (std::io::stdout(), std::io::stderr());
         for (stream, end) in self.due(&lines, sizes, is_last) {
-            self.streams[stream]
-                .copy(client, &paths[stream], end, &mut out)
-                .await?;
+            let (cursor, path) = (&mut self.streams[stream], &paths[stream]);
+            match stream == 1 && self.keeps_streams_apart {
+                true => cursor.copy(client, path, end, &mut errors).await?,
+                false => cursor.copy(client, path, end, &mut out).await?,
+            }
+            let _ = out.flush();
         }
-        let _ = out.flush();
         Ok(())
     }
 

@@ -1,11 +1,12 @@
 //! `mesonctl logs`: prints the output of steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meson_core::ids::IterPath;
-use meson_protocol::api::{LogMatch, LogMatches, LogView, RunDetail};
+use meson_protocol::api::{LogChanges, LogMatch, LogMatches, LogView, RunDetail};
 use serde_json::json;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::api::client::Client;
 use crate::api::paths::run_path;
@@ -15,10 +16,13 @@ use crate::commands::runs::waiting::Waiting;
 use crate::failure::Failure;
 use crate::output::show;
 
-/// Interval between requests with `--follow`.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Number of requests after the end of a run. The last lines can arrive shortly after it.
-const POLLS_AFTER_END: u32 = 2;
+/// The longest wait for new output. After it, the command explains why steps wait.
+const WAIT: Duration = Duration::from_secs(3);
+/// A busy run always has new output. After a burst of this length, the requests keep this distance.
+const BURST: Duration = Duration::from_secs(1);
+const DISTANCE: Duration = Duration::from_millis(100);
+/// The pause where no event announces output: after a kill, and while the shard of the run does not answer.
+const BLIND_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 pub(crate) struct LogsArgs {
@@ -42,9 +46,20 @@ pub(crate) async fn run(client: &Client, args: LogsArgs, json: bool) -> Result<(
     let errors = args.errors.then(|| ("errors", "true".to_owned()));
     match args.search.map(|text| ("text", text)).or(errors) {
         Some(pattern) => search(client, &args.run, &filter, pattern, json).await,
-        None if args.follow => follow(client, &args.run, &filter).await,
-        None => print(client, &args.run, &filter, false).await,
+        None if args.follow => Box::pin(follow(client, &args.run, &filter, Purpose::Log)).await,
+        None => print(client, &args.run, &filter).await,
     }
+}
+
+/// Why logs are printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The user reads them, so a closed pipe ends the wait.
+    Log,
+    /// The user waits for the result of a step.
+    Step,
+    /// The run stands for a command in a shell, so its stderr stays apart.
+    Command,
 }
 
 /// Selects logs of a run. `None` selects all, but only the last attempt of each iteration.
@@ -64,6 +79,32 @@ pub(crate) struct LogFilter {
 }
 
 impl LogFilter {
+    /// Returns the parameters that let a coordinator list less.
+    fn query(&self) -> Vec<(&'static str, String)> {
+        let named = [("step", &self.step), ("iteration", &self.iteration)];
+        let named = named
+            .into_iter()
+            .filter_map(|(name, it)| Some((name, it.clone()?)));
+        named.collect()
+    }
+
+    /// Returns the run, or fails if it lacks the step.
+    async fn run(&self, client: &Client, run: &str, is_first: bool) -> Result<RunDetail, Failure> {
+        let detail: RunDetail = client.get(&run_path(run)?, &[]).await?;
+        let Some(name) = self.step.as_ref().filter(|_| is_first) else {
+            return Ok(detail);
+        };
+        let steps = &detail.run.steps;
+        let Some(step) = steps.iter().find(|it| it.name == *name) else {
+            let names = Vec::from_iter(steps.iter().map(|it| it.name.as_str())).join(", ");
+            return Err(Failure::input(format!(
+                "run {run} has no step {name:?}; its steps are {names}"
+            )));
+        };
+        show::called_run(step).inspect(|it| eprintln!("{it}"));
+        Ok(detail)
+    }
+
     fn select(&self, logs: Vec<LogView>) -> Vec<LogView> {
         let matches = |filter: &Option<String>, value: &str| {
             filter.as_deref().is_none_or(|filter| filter == value)
@@ -91,81 +132,103 @@ impl LogFilter {
     }
 }
 
-pub(crate) async fn print(
-    client: &Client,
-    run: &str,
-    filter: &LogFilter,
-    follow: bool,
-) -> Result<(), Failure> {
-    Box::pin(print_with(client, run, filter, follow, None)).await
+async fn print(client: &Client, run: &str, filter: &LogFilter) -> Result<(), Failure> {
+    filter.run(client, run, true).await?;
+    let logs = client
+        .get(&format!("{}/logs", run_path(run)?), &filter.query())
+        .await?;
+    Box::pin(Output::new(client, run, filter, Purpose::Log).print(logs, true)).await
 }
 
 /// Prints the logs until the run ends. Also explains why steps wait, and names the run after Ctrl-C.
-pub(crate) async fn follow(client: &Client, run: &str, filter: &LogFilter) -> Result<(), Failure> {
-    let client = &client.waiting_for(run);
-    Box::pin(print_with(
-        client,
-        run,
-        filter,
-        true,
-        Some(Waiting::new(run)),
-    ))
-    .await
-}
-
-async fn print_with(
+pub(crate) async fn follow(
     client: &Client,
     run: &str,
     filter: &LogFilter,
-    follow: bool,
-    mut waiting: Option<Waiting>,
+    purpose: Purpose,
 ) -> Result<(), Failure> {
-    let run_path = run_path(run)?;
-    let mut printed: BTreeMap<String, Printed> = BTreeMap::new();
-    let mut order = StartOrder::default();
-    let mut last_header = None;
-    let mut is_first = true;
-    let mut polls_left = POLLS_AFTER_END;
-    loop {
-        let detail: RunDetail = client.get(&run_path, &[]).await?;
-        if let Some(step) = &filter.step
-            && !detail.run.steps.iter().any(|known| known.name == *step)
-        {
-            let names: Vec<&str> = detail
-                .run
-                .steps
-                .iter()
-                .map(|step| step.name.as_str())
-                .collect();
-            return Err(Failure::input(format!(
-                "run {run} has no step {step:?}; its steps are {}",
-                names.join(", ")
-            )));
+    let (client, path) = (
+        &client.waiting_for(run),
+        format!("{}/logs/changes", run_path(run)?),
+    );
+    let (mut output, mut waiting) = (Output::new(client, run, filter, purpose), Waiting::new(run));
+    // The client allows each coordinator at least this part of its time limit.
+    let wait = WAIT.min(client.timeout() / 4).as_secs().to_string();
+    let (mut after, mut allowed_at) = (None, Instant::now());
+    let mut detail = filter.run(client, run, true).await?;
+    while show::is_active(&detail.run.state) {
+        for line in waiting.reasons(client, &detail).await {
+            eprintln!("{line}");
         }
-        if std::mem::take(&mut is_first) {
-            let steps = detail.run.steps.iter();
-            let named = steps.filter(|it| filter.step.as_ref() == Some(&it.name));
-            named
-                .filter_map(show::called_run)
-                .for_each(|it| eprintln!("{it}"));
+        let mut query = filter.query();
+        query.extend(
+            after
+                .into_iter()
+                .flat_map(|it| [("after", it), ("wait", wait.clone())]),
+        );
+        let changes: LogChanges = client.get(&path, &query).await?;
+        Box::pin(output.print(changes.logs, false)).await?;
+        if output.is_closed && purpose == Purpose::Log {
+            return Ok(());
         }
-        if follow && !show::is_active(&detail.run.state) {
-            client.wait_for_late_logs().await;
+        after = changes.next;
+        allowed_at = allowed_at.max(Instant::now()) + DISTANCE;
+        match after {
+            Some(_) => sleep_until(allowed_at - BURST).await,
+            None => sleep(BLIND_PAUSE).await,
         }
-        let logs: Vec<LogView> = client.get(&format!("{run_path}/logs"), &[]).await?;
+        detail = filter.run(client, run, false).await?;
+    }
+    drop(waiting);
+    client.wait_for_late_logs().await;
+    let mut last: LogChanges = client.get(&path, &filter.query()).await?;
+    let has_killed = detail.run.state == "cancelled"
+        || detail.run.steps.iter().any(|it| it.state == "cancelled");
+    if has_killed || last.logs.iter().any(|it| it.missing.is_some()) {
+        sleep(BLIND_PAUSE).await;
+        last = client.get(&path, &filter.query()).await?;
+    }
+    Box::pin(output.print(last.logs, true)).await
+}
+
+/// What is printed of a run.
+struct Output<'o> {
+    client: &'o Client,
+    run: &'o str,
+    filter: &'o LogFilter,
+    purpose: Purpose,
+    /// By task.
+    printed: BTreeMap<String, Printed>,
+    order: StartOrder,
+    /// The task of the last header.
+    named: Option<String>,
+    is_closed: bool,
+}
+
+impl<'o> Output<'o> {
+    fn new(client: &'o Client, run: &'o str, filter: &'o LogFilter, purpose: Purpose) -> Self {
+        Self {
+            client,
+            run,
+            filter,
+            purpose,
+            printed: BTreeMap::new(),
+            order: StartOrder::default(),
+            named: None,
+            is_closed: false,
+        }
+    }
+
+    /// Prints the new bytes of these logs. With `is_last`, they are all logs, and none will grow.
+    async fn print(&mut self, logs: Vec<LogView>, is_last: bool) -> Result<(), Failure> {
+        let (client, filter, is_command) =
+            (self.client, self.filter, self.purpose == Purpose::Command);
         let mut chosen = filter.select(logs);
-        order.sort(client, run, &mut chosen).await?;
-        if !show::is_active(&detail.run.state) {
-            polls_left -= 1;
-            waiting = None;
-        } else if let Some(waiting) = &mut waiting {
-            for line in waiting.reasons(client, &detail).await {
-                eprintln!("{line}");
-            }
-        }
-        let is_last = !follow || polls_left == 0;
-        let tasks: Vec<_> = chosen.chunk_by(|a, b| a.task == b.task).collect();
-        for logs in &tasks {
+        self.order.sort(client, self.run, &mut chosen).await?;
+        let is_new = |it: &&LogView| !self.printed.contains_key(&it.task);
+        let new = BTreeSet::from_iter(chosen.iter().filter(is_new).map(|it| &it.task));
+        let has_headers = self.printed.len() + new.len() > 1;
+        for logs in chosen.chunk_by(|a, b| a.task == b.task) {
             let LogView {
                 task,
                 has_order,
@@ -177,12 +240,13 @@ async fn print_with(
                     .find(|it| it.stream == stream)
                     .map_or(0, |it| it.bytes)
             };
-            let (sizes, printed) = (
-                ["stdout", "stderr"].map(size),
-                printed.entry(task.clone()).or_default(),
-            );
-            if printed.has_more(sizes) {
-                if tasks.len() > 1 && last_header.replace(task.clone()).as_ref() != Some(task) {
+            let sizes = ["stdout", "stderr"].map(size);
+            let printed = self
+                .printed
+                .entry(task.clone())
+                .or_insert_with(|| Printed::new(is_command));
+            if printed.has_more(sizes) && !self.is_closed {
+                if has_headers && self.named.replace(task.clone()).as_ref() != Some(task) {
                     let streams: Vec<_> = logs.iter().rev().map(|it| it.stream.as_str()).collect();
                     eprintln!("==> {task} {}", streams.join(" and "));
                 }
@@ -190,20 +254,22 @@ async fn print_with(
                 printed
                     .print(client, task, sizes, has_order, is_last || missing.is_some())
                     .await?;
+                self.is_closed = printed.is_closed() && !is_command;
             }
             if let Some(missing) = missing.as_ref().filter(|_| is_last) {
                 eprintln!("warning: {task}: {missing}");
             }
         }
-        if is_last {
-            if printed.is_empty() && (filter.attempt.is_some() || filter.iteration.is_some()) {
-                eprintln!(
-                    "note: run {run} has no such log; the attempt has printed nothing, or does not exist"
-                );
-            }
-            return Ok(());
+        if is_last
+            && self.printed.is_empty()
+            && (filter.attempt.is_some() || filter.iteration.is_some())
+        {
+            let run = self.run;
+            eprintln!(
+                "note: run {run} has no such log; the attempt has printed nothing, or does not exist"
+            );
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        Ok(())
     }
 }
 
@@ -215,7 +281,9 @@ pub(crate) async fn search(
     pattern: (&'static str, String),
     json: bool,
 ) -> Result<(), Failure> {
-    let logs: Vec<LogView> = client.get(&format!("{}/logs", run_path(run)?), &[]).await?;
+    let logs: Vec<LogView> = client
+        .get(&format!("{}/logs", run_path(run)?), &filter.query())
+        .await?;
     let mut all = Vec::new();
     let mut chosen = filter.select(logs);
     StartOrder::default().sort(client, run, &mut chosen).await?;

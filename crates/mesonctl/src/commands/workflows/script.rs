@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::api::client::Client;
 use crate::api::paths::{run_path, workflow_path};
-use crate::commands::runs::logs::{self, LogFilter};
+use crate::commands::runs::logs::{self, LogFilter, Purpose};
 use crate::commands::runs::takeover::Printed;
 use crate::commands::workflows::compile;
 use crate::commands::workflows::compile::arguments::Arguments;
@@ -170,10 +170,10 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Prints the log until the run ends, and then its result. Only the log goes to the standard output.
+/// Prints the log until the run ends, and then its result. Only the stdout of the command goes to the standard output.
 async fn follow(client: &Client, id: &str, mut printed: Printed) -> Result<(), Failure> {
     let all = LogFilter::default();
-    let mut log = Box::pin(logs::follow(client, id, &all));
+    let mut log = Box::pin(logs::follow(client, id, &all, Purpose::Command));
     tokio::select! {
         ended = &mut log => ended?,
         _ = print_taken_over(client, id, &mut printed) => log.await?,

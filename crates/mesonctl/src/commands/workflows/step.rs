@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::api::client::Client;
 use crate::api::paths::run_path;
 use crate::commands::runs::gates::{self, parameter, value};
-use crate::commands::runs::logs::{self, LogFilter};
+use crate::commands::runs::logs::{self, LogFilter, Purpose};
 use crate::commands::runs::results::iterations;
 use crate::commands::runs::run_names;
 use crate::commands::runs::takeover::Printed;
@@ -82,7 +82,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
             step: Some(step.clone()),
             ..LogFilter::default()
         };
-        logs::follow(client, id, &filter).await?;
+        Box::pin(logs::follow(client, id, &filter, Purpose::Step)).await?;
         patient.get(&run_path(id)?, &[]).await?
     };
     let (outputs, error) = result(&patient, &detail, &step).await?;
