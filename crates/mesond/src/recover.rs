@@ -70,15 +70,24 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     members.retain(|node, _| !topology.removed().contains(node));
     topology.set_folders(&mut members);
     let mut notes = Notes::read(data)?;
+    // The same command on another survivor may have removed them. The stored topology learns that last.
+    let stated = config.cluster.iter().flat_map(|it| &it.members);
+    let mut former = topology.removed().clone();
+    former.extend(
+        stated
+            .map(|it| NodeId::new(it.id))
+            .filter(|it| !members.contains_key(it)),
+    );
+    let is_gone = |node: &u64| notes.lost.contains(node) || former.contains(&NodeId::new(*node));
     for node in options.lost.iter().copied().map(NodeId::new) {
-        if node == own || !(members.contains_key(&node) || notes.lost.contains(&node.get())) {
+        if node == own || !(members.contains_key(&node) || is_gone(&node.get())) {
             let others = listed(members.keys().filter(|it| **it != own));
             return Err(refused(format!(
                 "node {node} in --lost is not one of the other members, which are {others}"
             )));
         }
     }
-    let is_repeated = options.lost.iter().all(|it| notes.lost.contains(it));
+    let is_repeated = options.lost.iter().all(is_gone);
     notes.lost.extend(&options.lost);
     let lost: BTreeSet<_> = notes.lost.iter().copied().map(NodeId::new).collect();
     let survey = survey(&config, Survey::new(own, logs), &members, &lost).await?;

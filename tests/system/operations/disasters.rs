@@ -88,6 +88,19 @@ fn recovery_uses_the_most_complete_survivor() {
     site.until(&format!("{}; {}; cmp 1 2", digests(1), digests(2)), "");
 }
 
+#[test]
+fn further_survivor_finds_the_recovery_done() {
+    let mut site = Site::start("three-nodes.toml");
+    site.succeeds(HELLO);
+    site.stop_node(3, SIGKILL);
+    site.until("mesonctl cluster remove 3", "");
+    site.stop_node(1, SIGTERM);
+    site.node(1).prints(
+        "mesond recover --config cluster.toml --node 1 --lost 3",
+        "done already",
+    );
+}
+
 /// Edits the configuration as step 2 of the runbook says.
 const WITHOUT_EU: &str = r#"perl -0pi -e '
 $_ = join "", grep { !/region = "eu"|^\[store.eu\]/ } split /^(?=\[)/m;

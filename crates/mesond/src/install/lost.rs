@@ -37,13 +37,19 @@ pub(super) async fn give_up(node: &Node<'_>, lost: &[u64], next: &Path) -> anyho
             "node {id} is running; take it out of --lost, or wait some seconds if it has just failed"
         )));
     }
-    if let Some(other) = view.as_ref().and_then(|it| witness(it, lost, nodes.own)) {
+    // After their removal, a shard without a leader is only in an election.
+    let has_lost = |view: &ClusterView| view.nodes.iter().any(|it| lost.contains(&it.id));
+    if let Some(other) = view
+        .as_ref()
+        .filter(|it| has_lost(it))
+        .and_then(|it| witness(it, lost, nodes.own))
+    {
         return Err(refusal(format!(
             "node {other} has the last replicas of the lost nodes; run this command there first"
         )));
     }
     let (host, named) = (node.host, listed(lost));
-    if view.is_none_or(|it| !leaderless(&it, lost).is_empty())
+    if view.is_none_or(|it| has_lost(&it) && !leaderless(&it, lost).is_empty())
         && host.begins(&format!(
             "stop the node, and let its shards continue without nodes {named}"
         ))
