@@ -1,4 +1,6 @@
 //! The logs and metrics of many short attempts, and the commands that read logs.
+//!
+//! A very busy machine gets no windows, and so no packs. `batches.rs` in the tests of the executor always has them.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -36,7 +38,7 @@ fn lines(start: &str) -> String {
 }
 
 #[test]
-fn short_attempts_share_objects_and_keep_their_logs() {
+fn short_attempts_keep_their_logs_and_metrics() {
     let dev = Dev::start(&[]);
     let run = sweep(
         &dev,
@@ -47,7 +49,6 @@ fn short_attempts_share_objects_and_keep_their_logs() {
         ],
     );
     dev.succeeds(&run);
-    assert!(dev.data().join(format!("store/logs/{run}/=packs")).is_dir());
     assert_eq!(stream(&dev, &run, &["--stream=stdout"]), lines("out"));
     let long: String = (1..=20_000).map(|n| format!("{n}\n")).collect();
     let errors = lines("err").replace("err 210", &format!("{long}err 210"));
@@ -78,10 +79,11 @@ fn loop_ends_although_its_logs_wait_for_the_store() {
     let block = "os.makedirs(folder, exist_ok=True); open(f'{folder}/=packs', 'w').close()";
     let run = sweep(&dev, &[&folder, block, "print('out', n)"]);
     dev.succeeds(&run);
-    wait_for("a note about a late log", DEADLINE, || {
+    wait_for("a line or a note for each iteration", DEADLINE, || {
         let printed = text(&dev.mesonctl(&["logs", &run]));
-        printed
-            .contains("bytes of this log are missing")
+        let has_note = |n| printed.contains(&format!("warning: {run}.each.{n}.1: the last"));
+        (0..COUNT)
+            .all(|n| printed.contains(&format!("out {n}\n")) || has_note(n))
             .then_some(())
     });
     std::fs::remove_file(logs.join(&run).join("=packs")).expect("the steps have written it");

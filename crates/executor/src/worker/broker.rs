@@ -100,10 +100,6 @@ impl Broker {
         }
     }
 
-    pub(crate) fn allows_whole_logs(&self) -> bool {
-        self.terms.allows_whole_logs
-    }
-
     /// Sends the reports of a window, one at a time, each after the logs of its successes. Never returns.
     pub(crate) async fn send_reports(&self, window: &SharedWindow, logs: &Batch) {
         loop {

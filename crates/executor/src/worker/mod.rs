@@ -105,7 +105,7 @@ impl Worker {
                 Some(WorkerAnswer::Window(_)) => {
                     let (window, broker) = (SharedWindow::new(), self.broker.clone());
                     let batch = Batch::new(&self.context.log_uploads);
-                    self.batch = broker.allows_whole_logs().then(|| batch.clone());
+                    self.batch = Some(batch.clone());
                     tokio::select! {
                         () = Box::pin(self.run_window(&window, payload, &mut last)) => {}
                         () = broker.send_reports(&window, &batch) => {}
@@ -202,13 +202,15 @@ impl Worker {
         let (stop_attempt, signal) = StopSignal::new();
         let sender = EventSender::new(&payload.spec.task, sender);
         let payload_of_run = Box::new(payload.clone());
+        let terms = payload.worker.as_ref().filter(|it| it.allows_whole_logs);
+        let batch = terms.and(self.batch.clone());
         // It deletes the files of the attempt after its last event.
         tokio::spawn(task::run(
             context.clone(),
             payload_of_run,
             signal,
             sender,
-            self.batch.clone(),
+            batch,
         ));
         let mut messages = None;
         let is_for_broker = payload.spec.resources.is_for_waiting() && !context.settings.is_job;

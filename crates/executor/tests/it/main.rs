@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod agent;
+mod batches;
 mod docker;
 mod files;
 mod gpus;
