@@ -138,7 +138,7 @@ def test_failure_keeps_files_and_names_ignored_paths(project):
     script = "import os; os.system('git init -q clone'); open('model', 'w').write('weights'); open('data/rows')"
     project.write({"train.py": script, ".gitignore": "a.log\n/data/\n", "a.log": "", "data/rows": ""})
     id, done = run(project, "--copy", "--", "python3", "train.py", code=1)
-    assert 'File "train.py", line 1' in done.stdout and "leaving out clone/.git" in done.stdout
+    assert 'File "train.py", line 1' in done.stderr and "leaving out clone/.git" in done.stderr
     assert "ignored by git or private; if data/rows is one, send it with `data` or --data" in done.stderr
     assert fetch(project, id) == {"model": "weights"}
     assert "anyway, set --step to train" in project.error("mesonctl", "alias", "set", "failed@best", id)

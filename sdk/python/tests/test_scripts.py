@@ -39,7 +39,7 @@ def test_command_runs_in_a_copy_and_keeps_written_files(project):
     (project.folder / "deleted").unlink()
     id, done = run(project, "--copy", "--data=data", "--mem=300m", "--env=TEXT=${{", "--", "sh", "train.sh", *TEXTS)
     assert done.stdout.split()[:7] == [".gitignore", "args.py", "changed", "data", "train.sh", "untracked", "${{"]
-    assert ".env is not sent" in done.stderr and "out/broken" in done.stdout
+    assert ".env is not sent" in done.stderr and "out/broken" in done.stderr
     files = {"args": json.dumps(TEXTS), "changed": "b\n", "data/cache": "new\n"}
     assert fetch(project, id) == {**files, "out/model": "rows", "out/last": "rows"}
     assert (project.folder / "changed").read_text() == "a\n"
@@ -95,7 +95,7 @@ def test_failed_command_continues_in_its_own_folder(project):
     project.write({"train.py": script + "    print('corrected')"})
     id, done = run(project, "--from", id, *command)
     assert "continued from checkpoint 1" in done.stderr
-    assert "deleting files that the step has written: large" in done.stdout
+    assert "deleting files that the step has written: large" in done.stderr
     assert fetch(project, id) == {"out/model": "epoch;epoch;"}
 
 

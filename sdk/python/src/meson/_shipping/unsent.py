@@ -1,6 +1,6 @@
 """The paths that the copy of a project lacks.
 
-crates/executor/src/task/workdir/differences.rs compares them with what a script has missed.
+crates/executor/src/task/workdir/differences/mod.rs compares them with what a script has missed.
 """
 
 from __future__ import annotations
