@@ -63,9 +63,9 @@ class Referee:
         verdict = Verdict()
         plain = self.run_plainly(self.state)
         verdict.figures[ASKED] = int(bool(self.continued.question))
+        self._compare_results(plain, verdict)
         if self.continued.question and not self._may_ask():
             verdict.faults.append(f"needless question: {self.continued.question}")
-        self._compare_results(plain, verdict)
         self._compare_repeats(plain, verdict)
         return verdict
 

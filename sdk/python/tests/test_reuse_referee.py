@@ -32,6 +32,7 @@ QUICK_SEEDS = [
     86,  # a cached step reads settings
     127,  # a graph has a cleanup step
     200,  # a child process reads changed data
+    291,  # R appends to a file, and so do later steps
     601,  # R reads changed data
     771,  # an alert declares that it undoes nothing
     908,  # only the last script changes

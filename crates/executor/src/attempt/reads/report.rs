@@ -85,6 +85,8 @@ impl Report {
                 _ => (path.as_str(), *is_read),
             });
         let mut paths = Vec::from_iter(paths.filter(|it| !self.reads.outside.contains_key(it.0)));
+        // R reads the status of each file to which it appends.
+        paths.retain(|(path, is_read)| *is_read || !seen.updated.contains_key(*path));
         // A training also probes and lists the places of its outputs.
         if work == Work::Checkpoint {
             paths.retain(|(path, is_read)| *is_read && !path.ends_with('/'));
