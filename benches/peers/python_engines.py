@@ -79,14 +79,14 @@ def on_all_cores(function: Any) -> Any:
 
 
 @contextmanager
-def on_ray() -> Iterator[Run]:
+def on_ray(**options: int) -> Iterator[Run]:
     os.environ["RAY_USAGE_STATS_ENABLED"] = "0"
     # Ray then uses the loopback address.
     os.environ["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "0"
     import ray
 
     def run(function: Any, fixed: dict[str, Any], count: int) -> list[Any]:
-        remote = ray.remote(function if count > 1 else on_all_cores(function))
+        remote = ray.remote(num_cpus=1, **options)(function if count > 1 else on_all_cores(function))
         return list(ray.get([remote.remote(number, **fixed) for number in range(count)]))
 
     with tempfile.TemporaryDirectory() as home:

@@ -20,6 +20,11 @@ def add_one(number: int) -> int:
     return number + 1
 
 
+def add_one_aloud(number: int) -> int:
+    print("adding 1 to", number)
+    return number + 1
+
+
 def decompose(number: int) -> float:
     import numpy
 

@@ -13,7 +13,7 @@
 //! * [`data`]: large inputs and outputs.
 //! * [`project`]: edits in a large project.
 //! * [`batches`]: a table in batches beside a plain loop.
-//! * [`scripts`]: metrics and searches beside MLflow and Optuna, dynamic workflows beside Prefect and Temporal, and scripts beside `sh`.
+//! * [`scripts`]: metrics and searches beside MLflow and Optuna, dynamic workflows beside Prefect and Temporal, scripts beside `sh`, and tiny functions beside Ray.
 //! * [`spark`]: a Spark step on separate machines, beside `spark-submit`.
 //! * [`torch`]: a gang of PyTorch on each kind of pool.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
@@ -69,13 +69,14 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 41] = [
+const PARTS: [&str; 42] = [
     "matching",
     "offers",
     "scale",
     "engine",
     "launches",
     "python",
+    "tiny",
     "items",
     "observing",
     "reuse",
@@ -124,8 +125,9 @@ const LINKED: [&str; 6] = [
 ];
 
 /// These parts repeat all their measurements for `--rounds`.
-const REPEATED: [&str; 13] = [
+const REPEATED: [&str; 14] = [
     "python",
+    "tiny",
     "observing",
     "slurm",
     "transfers",
@@ -323,7 +325,9 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "project" => project::measure(table, plan)?,
         "chaos" => chaos::measure(table, plan)?,
         "batches" => batches::measure(table, plan)?,
-        "training" | "dynamic" | "awaiting" | "chains" => scripts::measure(part, table, plan)?,
+        "tiny" | "training" | "dynamic" | "awaiting" | "chains" => {
+            scripts::measure(part, table, plan)?
+        }
         "spark" => spark::measure(table, plan)?,
         "torch" => torch::measure(table)?,
         "history" => history::measure(table, data, options.runs)?,

@@ -11,6 +11,7 @@ pub(crate) fn measure(part: &str, table: &mut Table, plan: &Plan) -> anyhow::Res
     let dev = Dev::start(&[]);
     let output = script(format!("{part}.py"), &dev)?
         .env("MESON_BENCH_ROUNDS", plan.rounds.to_string())
+        .env("MESON_BENCH_CLIENT", plan.bin.join("mesonctl"))
         .env("OMP_NUM_THREADS", "1")
         .env("MLFLOW_DISABLE_TELEMETRY", "true")
         .stderr(std::process::Stdio::inherit())

@@ -65,6 +65,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if !selects
         || [
             "python",
+            "tiny",
             "items",
             "observing",
             "reuse",
