@@ -41,13 +41,19 @@ pub(crate) struct ScopeQuery {
     iteration: Option<String>,
 }
 
+impl ScopeQuery {
+    fn of<'a>(&'a self, run: &'a RunId) -> LogScope<'a> {
+        LogScope {
+            run: run.as_str(),
+            step: self.step.as_deref(),
+            iteration: self.iteration.as_deref(),
+        }
+    }
+}
+
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ChangesQuery {
-    /// Only this step.
-    step: Option<String>,
-    /// Only this iteration, like `3`, or `2-17` in nested loops.
-    iteration: Option<String>,
     /// The `next` of the previous response. Without it, the response has all logs.
     after: Option<String>,
     /// Seconds to wait if no log has changed.
@@ -145,28 +151,21 @@ pub(crate) async fn searched<T>(
 pub(crate) async fn list(
     state: Data<ApiOptions>,
     run: Path<String>,
-    query: Query<ScopeQuery>,
+    scope: Query<ScopeQuery>,
 ) -> Response {
     let run = run_id(&run)?;
-    let scope = LogScope {
-        run: run.as_str(),
-        step: query.step.as_deref(),
-        iteration: query.iteration.as_deref(),
-    };
+    let scope = scope.of(&run);
     Ok(HttpResponse::Ok().json(views_in(&state, &run, scope).await?))
 }
 
 pub(crate) async fn changes(
     state: Data<ApiOptions>,
     run: Path<String>,
+    scope: Query<ScopeQuery>,
     query: Query<ChangesQuery>,
 ) -> Response {
     let run = run_id(&run)?;
-    let scope = LogScope {
-        run: run.as_str(),
-        step: query.step.as_deref(),
-        iteration: query.iteration.as_deref(),
-    };
+    let scope = scope.of(&run);
     let after = query
         .after
         .as_deref()

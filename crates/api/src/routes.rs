@@ -84,7 +84,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/stream", VIEWER, FILTERED, "Follow runs and workflows as server-sent events", to(stream::open)).query::<stream::StreamQuery>().returns_media("text/event-stream"),
         get("/v1/runs/{run}/events", VIEWER, OF_RUN, "List the events of a run; `wait` waits for new ones", to(runs::events)).query::<runs::EventsQuery>().lists::<EventView>(),
         get("/v1/runs/{run}/logs", VIEWER, OF_RUN, "List the logs of a run", to(logs::list)).query::<logs::ScopeQuery>().lists::<LogView>(),
-        get("/v1/runs/{run}/logs/changes", VIEWER, OF_RUN, "List the logs that have changed; `wait` waits for one, or for the end of the run", to(logs::changes)).query::<logs::ChangesQuery>().returns::<LogChanges>(),
+        get("/v1/runs/{run}/logs/changes", VIEWER, OF_RUN, "List the logs that have changed; `wait` waits for one, or for the end of the run", to(logs::changes)).query::<logs::ScopeQuery>().query::<logs::ChangesQuery>().returns::<LogChanges>(),
         get("/v1/runs/{run}/curves", VIEWER, OF_RUN, "Get the metrics of steps over time, as points for charts", to(training::curves)).query::<training::CurvesQuery>().returns::<RunCurves>(),
         get("/v1/runs/{run}/cost", VIEWER, OF_RUN, "Show what a run has reserved and left unused, with its price", to(training::cost)).returns::<RunCost>(),
         get("/v1/runs/{run}/scores", VIEWER, OF_RUN, "Get the settings of a run, and the last, lowest and highest value of its metrics", to(training::scores)).query::<training::ScoresQuery>().returns::<RunScores>(),
