@@ -52,8 +52,9 @@ struct Sent {
 }
 
 impl Sent {
-    fn is_lost(&self) -> bool {
-        !*self.is_working.borrow()
+    /// Returns whether the logs have not reached the store.
+    fn is_late(&self) -> bool {
+        self.is_open() || !*self.is_working.borrow()
     }
 
     fn is_open(&self) -> bool {
@@ -112,9 +113,7 @@ impl Batch {
                 false => while_working(&mut request.is_working).await,
             }
         }
-        lock(&self.state)
-            .sent
-            .retain(|it| it.is_open() || it.is_lost());
+        lock(&self.state).sent.retain(Sent::is_late);
     }
 
     /// Returns whether results wait for their metrics.
@@ -133,7 +132,7 @@ impl Batch {
     /// Returns the size of an attempt's log, if it was sent and has not reached the store.
     pub fn late_bytes(&self, task: &TaskId) -> Option<u64> {
         let state = lock(&self.state);
-        let mut late = state.sent.iter().filter(|it| it.is_open() || it.is_lost());
+        let mut late = state.sent.iter().filter(|it| it.is_late());
         late.find_map(|it| it.sizes.get(task).copied())
     }
 
