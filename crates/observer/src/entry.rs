@@ -26,15 +26,18 @@ pub const REMOVED: u8 = b'x';
 pub const CLIMBED: u8 = b'^';
 /// A program has started with the library.
 pub const STARTED: u8 = b's';
+/// The same for a program that reports each [`VARIABLE`].
+pub const REPORTING: u8 = b'e';
 /// A program has started without it.
 pub const UNSEEN: u8 = b'u';
+/// The name of a variable that the process can read, or [`ALL`].
+pub const VARIABLE: u8 = b'v';
+pub const ALL: &[u8] = b"*";
 
-/// Python sends the remaining entries. It passes this text and the entry to `access`.
+/// Python sends variables and the remaining entries. It passes this text and the entry to `access`.
 pub const MESSAGE: &[u8] = b"/dev/null/meson/";
 /// The interpreter has started.
 pub const PYTHON: u8 = b'b';
-/// The name of a variable.
-pub const VARIABLE: u8 = b'v';
 /// From now on, a look for this unsent path of the project fails the step.
 pub const UNSENT: u8 = b'k';
 /// It is not written. The process continues with the log at this path, or with none.

@@ -51,12 +51,13 @@ def test_variable_counts_however_the_step_reads_it(project):
         "helper": "settings.read('SHOP_RATE')",
         "prefix": "settings.own('rate')",
         "expanded": "os.path.expandvars('$SHOP_RATE')",
+        "shell": "subprocess.getoutput('echo $SHOP_RATE')",
         "computed": "settings.read('ETAR_POHS'[::-1])",
         "library": "string.Template('$' + 'shop_rate'.upper()).safe_substitute(getattr(os, 'environ'))",
     }
     whole = {
         "copied": "dict(os.environ).get('shop_rate'.upper())",
-        "child": "subprocess.getoutput('echo $SHOP_RATE')",
+        "child": "subprocess.getoutput('printenv SHOP_RATE')",
     }
     write(project, {**named, **whole, "plain": "bool(os.path.expanduser('~'))"})
     run(project, SHOP_RATE="1")

@@ -107,7 +107,7 @@ pub struct Reads {
     /// Identifies the variables of the user's shell at that time. Empty: unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub shell: String,
-    /// The variables of that shell which it has read, [`Self::ALL`] or [`Self::LISTED`].
+    /// The variables of that shell which it has read, [`Self::ALL`], [`Self::LISTED`] or [`Self::IMPLICIT`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub variables: BTreeSet<String>,
     /// The first imported file of each installed package, with its stamp.
@@ -146,6 +146,8 @@ impl Reads {
     pub const ALL: &'static str = "*";
     /// Stands for the variables that were set at that time. A library has listed them during its import.
     pub const LISTED: &'static str = "**";
+    /// Stands for the variables that shells and the C library read by themselves.
+    pub const IMPLICIT: &'static str = "***";
     /// Among the variables, the path of the program with this name.
     pub const INTERPRETER: &'static str = "python3";
 

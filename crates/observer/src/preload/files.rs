@@ -4,7 +4,7 @@
 
 use super::text::{bytes, folder_of};
 use super::uses::{self, note};
-use super::{next, python};
+use super::{next, python, variables};
 use crate::entry::{
     self, CREATED, FOUND, LISTED, MADE, MISSED, READ, REMOVED, SEARCHED, TREE, UPDATED,
 };
@@ -151,6 +151,9 @@ unsafe fn opened(result: usize, folder: usize, path: usize, flags: usize) -> usi
     }
     if reads {
         used(result, READ, folder, path);
+    }
+    if !writes && result as i32 >= 0 {
+        variables::opened(result as u32 as usize, bytes(path));
     }
     if writes {
         used(result, UPDATED, folder, path);

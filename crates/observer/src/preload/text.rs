@@ -58,6 +58,21 @@ impl<const N: usize> Text<N> {
         Some(unsafe { CStr::from_ptr(self.bytes.as_ptr().cast()) })
     }
 
+    /// Replaces the text by what a system call writes to an address with some room. `None`: it may not have fitted.
+    pub(super) unsafe fn fill(
+        &mut self,
+        call: impl FnOnce(usize, usize) -> Option<usize>,
+    ) -> Option<&mut [u8]> {
+        let to = self.bytes.as_mut_ptr();
+        self.length = call(to as usize, N).filter(|it| *it < N)?;
+        Some(core::slice::from_raw_parts_mut(to.cast(), self.length))
+    }
+
+    pub(super) unsafe fn read_link(&mut self, link: &CStr) -> Option<&[u8]> {
+        let link = link.as_ptr() as usize;
+        Some(self.fill(|to, room| sys::call(number::READLINKAT, [AT_FDCWD, link, to, room]))?)
+    }
+
     /// Replaces the text by the absolute form of a path that starts at the descriptor `folder`. The root is empty.
     pub(super) unsafe fn resolve(&mut self, folder: usize, path: &[u8]) -> Option<()> {
         let to = self.bytes.as_mut_ptr() as usize;
@@ -68,8 +83,7 @@ impl<const N: usize> Text<N> {
                 let mut link = Text::<40>::new();
                 link.add(b"/proc/self/fd/")?
                     .add_number(u64::from(folder as u32))?;
-                let link = link.terminated()?.as_ptr() as usize;
-                sys::call(number::READLINKAT, [AT_FDCWD, link, to, N])?
+                self.read_link(link.terminated()?)?.len()
             }
         };
         if self.get() == b"/" {

@@ -162,6 +162,12 @@ pub(super) unsafe fn program(kind: u8, path: usize) {
     }
 }
 
+pub(super) unsafe fn variable(name: &[u8]) {
+    if log::is_open() && Key::new(entry::VARIABLE).with(name).add() == 1 {
+        log::write(entry::VARIABLE, b"", name);
+    }
+}
+
 /// Notes that the files behind a new link may be read. Those reads do not name their real paths.
 pub(super) unsafe fn linked(target: usize, folder: usize, link: usize) -> Option<()> {
     let (target, mut text) = (bytes(target), Text::<MAX_PATH>::new());

@@ -157,7 +157,9 @@ impl Present {
         let search = Search::new(self.key.as_ref(), list);
         for (name, change) in differing.into_iter().flatten() {
             let is_read = search.finds(name, |it| reads.variables.contains(it));
-            let is_certain = is_read || reads.variables.contains(Reads::ALL);
+            let is_certain = is_read
+                || reads.variables.contains(Reads::ALL)
+                || (reads.variables.contains(Reads::IMPLICIT) && is_implicit(name));
             let text = format!("environment variable {name}");
             match name.as_str() {
                 _ if !is_certain && !reads.variables.contains(Reads::LISTED) => {}
@@ -172,6 +174,14 @@ impl Present {
         changes.is_of_machine = changes.alter_work();
         changes
     }
+}
+
+/// Returns whether [`Reads::IMPLICIT`] stands for a variable. See bash(1), environ(7), ld.so(8) and resolv.conf(5).
+fn is_implicit(name: &str) -> bool {
+    const NAMES: &str = "CDPATH ENV EXECIGNORE FUNCNEST GCONV_PATH GLOBIGNORE GLOBSORT HOME HOSTALIASES IFS LANG LANGUAGE \
+        LOCALDOMAIN LOCPATH NLSPATH OPTERR PATH POSIXLY_CORRECT PS3 PS4 RES_OPTIONS SHELLOPTS TIMEFORMAT TMOUT TMPDIR TZ TZDIR";
+    const PREFIXES: &str = "BASH GLIBC_ LC_ LD_ MALLOC_";
+    NAMES.split(' ').any(|it| it == name) || PREFIXES.split(' ').any(|it| name.starts_with(it))
 }
 
 #[cfg(test)]

@@ -113,7 +113,7 @@ pub fn names(
     is_known: impl Fn(&str) -> bool,
 ) -> BTreeSet<String> {
     let hide = |name: String| match key {
-        _ if name == Reads::ALL || is_known(&name) => name,
+        _ if [Reads::ALL, Reads::IMPLICIT].contains(&&*name) || is_known(&name) => name,
         Some(key) => key.hide(&name),
         None => Reads::ALL.to_owned(),
     };

@@ -188,7 +188,7 @@ impl Observation {
         }
         reads.variables.extend(seen.variables.iter().cloned());
         reads.parameters.clone_from(&seen.parameters);
-        if !(setting.is_python && seen.has_all_variables()) {
+        if !seen.has_all_variables(setting) {
             reads.variables.insert(Reads::ALL.to_owned());
         }
         let is_observed = seen.is_entered && seen.unseen.is_none() && is_complete;

@@ -70,8 +70,13 @@ fn folders_around(path: &str) -> impl Iterator<Item = &str> {
 
 impl Seen {
     /// Returns whether the variables that were reported are all that the step has read.
-    pub(super) fn has_all_variables(&self) -> bool {
-        self.reporters >= self.pythons.max(1) && !self.has_other_program && self.unseen.is_none()
+    pub(super) fn has_all_variables(&self, setting: &Setting) -> bool {
+        // The variables of Python's native code are unseen, which only a step in Python accepts.
+        let has_reports = match setting.is_python {
+            true => self.reporters >= self.pythons.max(1),
+            false => self.pythons == 0,
+        };
+        has_reports && !self.has_other_program && self.unseen.is_none()
     }
 
     pub(super) fn add(&mut self, entry: Entry<'_>, setting: &Setting) {
@@ -85,12 +90,17 @@ impl Seen {
                 self.pythons += u32::from(name.starts_with("python"));
                 self.has_other_program |= !name.starts_with("python");
             }
+            kind::REPORTING => {
+                self.is_entered = true;
+                self.variables.insert(Reads::IMPLICIT.to_owned());
+            }
             kind::UNSEEN => drop(self.unseen.get_or_insert_with(|| name.to_owned())),
             kind::PYTHON => {
                 // Until now, a shim of pyenv or the interpreter has searched for its own files.
                 if self.reporters == 0 && setting.is_python {
                     (self.pythons, self.has_other_program) = (1, false);
                     self.outside.clear();
+                    self.variables.clear();
                 }
                 self.reporters += 1;
             }
