@@ -104,3 +104,22 @@ def test_function_of_a_workflow_file_counts_its_arguments(project):
     for param, word in [("rate=1", "n=1"), ("other=2", "memoized"), ("rate=2", "n=2")]:
         done = project.start("mesonctl", "run", "flow.star", "--wait", "--param", param)
         assert word in done.stdout, done.stdout + done.stderr
+
+
+def test_data_that_the_workflow_lists_counts_only_for_its_readers(project):
+    bodies = {
+        "opens": "open('conf/a.txt').read()",
+        "probes": "os.path.exists('conf/b.txt')",
+        "lists": "len(os.listdir('conf'))",
+        "child": "subprocess.getoutput('cat conf/a.txt')",
+        "plain": "0",
+    }
+    write(project, bodies)
+    flow = project.folder / "flow.py"
+    flow.write_text(flow.read_text().replace("workflow(", "workflow(defaults={'files': ['conf']}, "))
+    project.write({"conf/a.txt": "1"})
+    run(project)
+    project.write({"conf/a.txt": "2"})
+    assert run(project) == {"opens": "2", "child": "2"}
+    project.write({"conf/b.txt": ""})
+    assert run(project) == {"probes": True, "lists": 2}

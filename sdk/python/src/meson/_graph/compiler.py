@@ -17,7 +17,7 @@ from .._shipping import installed, left_behind, local_packages, private, targets
 from .._shipping.bundle import SAME_PACKAGES, Bundle
 from .._shipping.cells import Cells
 from .._shipping.code import describe
-from .._shipping.modules import Module
+from .._shipping.modules import Module, is_code
 from .._shipping.project import Project, is_script, steps_of
 from .._shipping.reach import Reach
 from .._shipping.unsent import Unsent
@@ -146,6 +146,8 @@ class Compiler:
         self._listed: set[str] = set()
         # The same without the copies of the project that scripts get.
         self._chosen: set[str] = set()
+        # The keys of functions, with the data that their workflow lists for all steps.
+        self._shared: list[tuple[Cache, set[str]]] = []
         self._add_worktree = cache(partial(worktree.add, self.project.bundle))
         self._named: dict[str, list[str]] = {}
         # Whether the `files` of a step name the whole project.
@@ -215,7 +217,10 @@ class Compiler:
         listed = [added for file in call.step.files for added in self._add(call, file)]
         self._listed.update(listed)
         named = [added for file in _named_files(call.fields) for added in self._add(call, file)]
-        return {"files": {added: self.project.bundle.digest(added) for added in [*listed, *named]}}
+        found: Cache = {"files": {added: self.project.bundle.digest(added) for added in [*listed, *named]}}
+        if call.has_shared_files and not call.is_program:
+            self._shared.append((found, {it for it in listed if not is_code(it)}))
+        return found
 
     def packages(self, call: Call, format: PackageFormat, file: str) -> Packages | None:
         return packages.add(self.project.bundle, format, file, f"{call.step.name}{call.place}")
@@ -277,6 +282,9 @@ class Compiler:
             if found is not None:
                 project.add_passed(found, name, receiver)
         reaches = project.complete(definition, self._listed)
+        for key, data in self._shared:
+            # The record of the attempt shows which of these files it has read.
+            key["files"] = {path: digest for path, digest in key["files"].items() if path not in data}
         for reach in reaches:
             targets.refuse_changed_globals(reach)
         local_packages.add(definition, project.bundle)

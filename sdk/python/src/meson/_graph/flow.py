@@ -111,6 +111,8 @@ class Call(Source):
         self.options = options or {}
         self.is_program = "kind" in step.fields
         self.is_external = False
+        # Whether the `files` of the step are a default of its workflow.
+        self.has_shared_files = False
         # The variable of the workflow, if this step chooses its value after a `when`.
         self.variable = ""
         # Whether the step only passes an input on. See `returned`.

@@ -166,6 +166,7 @@ class Step(Generic[Arguments, Result]):
 
         missing = missing_defaults(flow.recording().defaults, self._given)
         call = flow.Call(self.with_options(**missing) if missing else self, *self._bind(positional, {**self._fixed, **named}))
+        call.has_shared_files = "files" in missing
         flow.add(call)
         return Placeholder(call)  # type: ignore[return-value]
 
