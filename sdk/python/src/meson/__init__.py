@@ -168,7 +168,7 @@ if not TYPE_CHECKING:
     _USUAL |= {"Cancelled", "Future", "Script", "as_completed", "start"}
     __all__ = ["MesonError", *sorted(_NAMES.keys() - _USUAL)]
 
-# The packages that a template has imported, although the step has not come to their import yet. See `forks`.
+# The libraries for tables that a template has imported, although the step has not come to their import yet. See `forks`.
 _imported_early: "set[str]" = set()
 
 

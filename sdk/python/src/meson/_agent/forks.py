@@ -19,7 +19,6 @@ import os
 import select
 import sys
 from importlib.machinery import SourceFileLoader
-from itertools import takewhile
 from types import ModuleType
 
 from .. import _imported_early
@@ -29,7 +28,9 @@ from .._runtime.channel import (
     Sources,
     flush,
     is_installed,
+    last_module,
     libc,
+    modules_after,
     namespace,
     protect,
     separate_mounts,
@@ -48,6 +49,9 @@ if TYPE_CHECKING:
 
 # The size of `sigset_t` and of `signalfd_siginfo`.
 _SIGNAL_BYTES = 128
+_ALWAYS_READ = ("VALUES", "ITERATION", "START", "GANG_RANK", "OUTPUT", "SANDBOX", "SAVE", "RUNTIME_USED_AGAIN")
+# Only these matter in `_imported_early`. The names of all packages would copy a hundred pages.
+_TABLE_LIBRARIES = {"pandas", "polars", "pyarrow"}
 
 
 class Template:
@@ -60,7 +64,7 @@ class Template:
         self._pristine = variables()
         # The packages that each import has added.
         self._added: list[set[str]] = []
-        self._modules: set[str] = set()
+        self._last_module = ""
         # The pipes for the ends of the running attempts, by pid.
         self._running: dict[int, int] = {}
         self._with_root: dict[str, str] = {}
@@ -130,7 +134,7 @@ class Template:
             # Each attempt with a list or an object among its arguments needs it.
             __import__("meson._runtime.mutation")
             # Each attempt reads these. The observer then reports them only once.
-            for name in ("VALUES", "ITERATION", "START", "GANG_RANK", "OUTPUT", "SANDBOX", "RUNTIME_USED_AGAIN"):
+            for name in _ALWAYS_READ:
                 os.environ.get(f"MESON_{name}")
         with self._watcher as watcher:
             for index, (module, *names) in enumerate(imports):
@@ -144,7 +148,7 @@ class Template:
         entry_points.share(self._root)
         self._compiled.serve_imports()
         self._sources.add_imported()
-        self._modules = set(sys.modules)
+        self._last_module = last_module()
         self._with_root = {name: value for name, value in variables().items() if self._root in value}
         flush()
         _signal.pthread_sigmask(_signal.SIG_BLOCK, [_signal.SIGCHLD])
@@ -236,7 +240,7 @@ class Template:
         call._START = os.getcwd()
         step = call.Call(request["argv"][3:])
         early = self._added[request["before_call"] :]
-        _imported_early.update(*early)
+        _imported_early.update(*(it & _TABLE_LIBRARIES for it in early))
         state = dict(os.environ._data) if any(early) else None  # type: ignore[attr-defined]
 
         def needs_cold_start() -> bool:
@@ -285,9 +289,7 @@ class Template:
         threading = sys.modules.get("threading")
         if threading and threading.active_count() > 1:
             return
-        # Reading all names would copy their pages.
-        added = takewhile(lambda name: name not in self._modules, reversed(sys.modules))
-        new = [namespace(sys.modules[name]) for name in added]
+        new = [namespace(sys.modules[name]) for name in modules_after(self._last_module)]
         own = [names for names in new if str(names.get("__file__")).startswith(os.environ.get("MESON_SANDBOX", "\0"))]
         if any("." not in str(it.get("__name__")) and is_installed(str(it.get("__file__"))) for it in new):
             return

@@ -10,6 +10,7 @@ import ctypes
 import json
 import os
 import sys
+from itertools import takewhile
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -95,6 +96,15 @@ def namespace(module: object) -> dict[str, Any]:
     except AttributeError:
         return {}
     return names
+
+
+def last_module() -> str:
+    return next(reversed(sys.modules))
+
+
+def modules_after(last: str) -> list[str]:
+    """Returns the modules that were imported after this one. In a fork, reading all names would copy their pages."""
+    return [*takewhile(last.__ne__, reversed(sys.modules))]
 
 
 class Sources:

@@ -11,7 +11,7 @@ from itertools import islice
 from types import FunctionType, ModuleType
 
 from . import PACKAGE
-from .channel import is_installed, is_standard, namespace
+from .channel import is_installed, is_standard, last_module, modules_after, namespace
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class Generators:
         self._found: list[tuple[bytes, Callable[[int], object]]] = []
 
     def __enter__(self) -> None:
-        self._before = {*sys.modules}
+        self._last = last_module()
         # In other processes, a state from the system needs no care: each attempt has another one.
         if self._is_warm:
             import random
@@ -52,16 +52,17 @@ class Generators:
         if self._is_warm:
             _set_method(sys.modules["random"], self._original)
         # A notebook has sent the states of its generators, so all processes start with the same ones.
-        self._is_warm &= "__notebook__" not in sys.modules.keys() - self._before
+        imported = modules_after(self._last)
+        self._is_warm &= "__notebook__" not in imported
         if not error:
-            values = {id(it): it for it in self._candidates()}
+            values = {id(it): it for it in self._candidates(imported)}
             self._found = [found for it in values.values() if (found := self._describe(it))]
 
-    def _candidates(self) -> Iterator[object]:
+    def _candidates(self, imported: list[str]) -> Iterator[object]:
         """Returns the global generators, and the values in the modules of the project with their direct parts."""
         for module, name in ("random", "_inst"), ("numpy.random.mtrand", "_rand"), ("torch", "default_generator"):
             yield namespace(sys.modules.get(module)).get(name)
-        for module in sorted(sys.modules.keys() - self._before):
+        for module in sorted(imported):
             names = namespace(sys.modules[module])
             file = str(names.get("__file__") or PACKAGE)
             if not (is_installed(file) or is_standard(file) or file.startswith(PACKAGE)):
