@@ -224,28 +224,17 @@ impl Differences {
             kind::LISTED if !self.unlisted(&path).is_empty() => add(&mut self.listed, &path),
             // Python looks only for the modules that a listing shows. The client sends those of the project itself.
             kind::SEARCHED if path.starts_with("../") => {
-                let start = format!("{}/", path.trim_end_matches('/'));
                 let is_code = |name: &str| {
                     let is_inner = name.trim_end_matches('/').contains('/');
                     let is_module = name.is_empty() || name.ends_with(".py") || name.ends_with('/');
                     is_module && !is_inner && !name.starts_with('.')
                 };
-                let code = self
-                    .unsent
-                    .paths
-                    .iter()
-                    .filter(|it| it.strip_prefix(&start).is_some_and(is_code));
-                self.lacked.extend(code.cloned());
+                let code = self.unsent_in(&path).filter(|it| is_code(it.1));
+                self.lacked
+                    .extend(Vec::from_iter(code.map(|it| it.0.clone())));
             }
             kind::REMOVED if !path.starts_with("../") => {
-                let stays = |it: &String| below(it, &path).is_none();
-                let start = format!("{path}/");
-                let gone = self
-                    .unsent
-                    .paths
-                    .range(start.clone()..)
-                    .take_while(|it| !stays(it));
-                for it in Vec::from_iter(gone.cloned()) {
+                for it in Vec::from_iter(self.unsent_in(&path).map(|it| it.0.clone())) {
                     self.unsent.paths.remove(&it);
                 }
             }
@@ -299,14 +288,19 @@ impl Differences {
         folders_of(&format!("{path}/")).find_map(|it| self.unsent.paths.get(it).cloned())
     }
 
-    /// Returns the files that a listing lacks. Programs usually skip hidden ones.
-    fn unlisted(&self, folder: &str) -> BTreeSet<String> {
+    /// Returns the unsent paths below a folder, each also as a path from there.
+    fn unsent_in(&self, folder: &str) -> impl Iterator<Item = (&String, &str)> {
         let start = match folder.is_empty() || folder.ends_with('/') {
             true => folder.to_owned(),
             false => format!("{folder}/"),
         };
         let later = self.unsent.paths.range(start.clone()..);
-        let inside = later.map_while(|it| Some((it, it.strip_prefix(&start)?)));
+        later.map_while(move |it| Some((it, it.strip_prefix(&start)?)))
+    }
+
+    /// Returns the files that a listing lacks. Programs usually skip hidden ones.
+    fn unlisted(&self, folder: &str) -> BTreeSet<String> {
+        let inside = self.unsent_in(folder);
         let lacking = inside.filter(|(_, name)| !name.starts_with('.') && !name.contains('/'));
         lacking
             .map(|it| it.0.clone())
