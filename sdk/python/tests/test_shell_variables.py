@@ -7,7 +7,7 @@ import pytest
 
 # Each prints something else for another SHOP_RATE.
 PLAIN = [
-    'echo "$SHOP_RATE"',
+    '# Let us eval the test set\necho "$SHOP_RATE"',
     "echo ${SHOP_RATE:-unset} ${#SHOP_RATE}",
     "echo ${MISSING:-$SHOP_RATE}",
     "echo $SHOP_\\\nRATE",
@@ -19,6 +19,9 @@ PLAIN = [
 ]
 COMPUTED = [
     'name=SHOP; eval "echo \\$${name}_RATE"',
+    'name=SHOP; run=${DRY:-eval}; $run "echo \\$${name}_RATE"',
+    "list=export; $list | grep SHOP_R",
+    "cd /proc/self; cat environ | tr '\\0' '\\n' | grep ^SHOP",
     'name=SHOP; trap "echo \\$${name}_RATE" EXIT',
     'name=SHOP; echo "echo \\$${name}_RATE" | sh',
     'name=SHOP; echo "echo \\$${name}_RATE" | sh -s argument',
@@ -34,6 +37,7 @@ COMPUTED = [
     "awk 'BEGIN { print ENVIRON[\"SHOP_RATE\"] }'",
 ]
 PLAIN_IN_BASH = ["SHOP_RATE+=0; sh -c 'echo $SHOP''_RATE'", '[[ -z "$SHOP_RATE" ]] || echo ${SHOP_RATE/1/one}']
+PLAIN_IN_BASH += ['echo "$(basename "${BASH_SOURCE[0]}")" $SHOP_RATE']
 COMPUTED_IN_BASH = [
     "name=SHOP_RATE; echo ${!name}",
     "for name in ${!SHOP_*}; do echo $name; done",
@@ -43,6 +47,9 @@ COMPUTED_IN_BASH = [
     "[[ -v SHOP_RATE ]] && echo set",
     "test -v SHOP_RATE && echo set",
     "[[ SHOP_RATE -eq 1 ]] && echo one",
+    "option=-v; [ $option SHOP_RATE ] && echo set",
+    "echo $SHOP_{RATE,OTHER}",
+    "name=SHOP; PS4=+\\$${name}_RATE; exec 2>&1; set -x; :",
     "let sum=SHOP_RATE+1; echo $sum",
     "text=abc; echo ${text:SHOP_RATE}",
     "list=(a b c); echo ${list[SHOP_RATE]}",

@@ -1,10 +1,10 @@
 //! Finds the variables that the text of a shell can read. A shell copies all of them at its start, so no call shows that.
 //!
 //! A plain text reads a variable only where it has its name. Each construct that can compute a name or list the
-//! variables makes a text not plain, even in a comment or a string: <https://www.gnu.org/software/bash/manual/bash.html>.
+//! variables makes a text not plain, even in a string: <https://www.gnu.org/software/bash/manual/bash.html>.
 
-/// Arithmetic reads names without `$`, also from values. So does the index of an array.
-const CALCULATIONS: [&[u8]; 4] = [b"((", b"$[", b"]=", b"]+="];
+/// Arithmetic reads names without `$`, also from values. So do the index of an array, and the prompt of a trace.
+const CALCULATIONS: [&[u8]; 5] = [b"((", b"$[", b"]=", b"]+=", b"PS4"];
 /// These run or resolve computed texts.
 const COMMANDS: &str = "alias compgen declare enable eval let mapfile readarray trap typeset";
 /// Without a name, these list variables. Their options can create references.
@@ -22,6 +22,14 @@ fn is_of_name(byte: &u8) -> bool {
 
 fn split_name(text: &[u8]) -> (&[u8], &[u8]) {
     text.split_at(text.iter().take_while(|it| is_of_name(it)).count())
+}
+
+/// Skips an index that needs no calculation.
+fn after_index(text: &[u8]) -> &[u8] {
+    match text {
+        [b'[', b'0'..=b'9' | b'@' | b'*', b']', after @ ..] => after,
+        _ => text,
+    }
 }
 
 /// Returns the arguments in `/proc/PID/cmdline`, without the name of the program.
@@ -64,7 +72,9 @@ pub(super) fn find_variables(text: &mut [u8], mut found: impl FnMut(&[u8])) -> b
     });
     let has = |part: &[u8]| text.windows(part.len()).any(|it| it == part);
     let (has_test, has_bash_test) = (has(b"[ ") || has(b"test"), has(b"[["));
-    let mut commands = text.split(|it| b"\0\n;&|()<>`#".contains(it));
+    let lines = text.split(|it| b"\0\n".contains(it));
+    let lines = lines.filter(|it| !it.trim_ascii_start().starts_with(b"#"));
+    let mut commands = lines.flat_map(|line| line.split(|it| b";&|()<>`#".contains(it)));
     commands.all(|it| is_plain_command(it, has_test, has_bash_test))
 }
 
@@ -87,13 +97,13 @@ fn is_plain_at(text: &[u8], at: usize, found: &mut impl FnMut(&[u8])) -> bool {
     let name_before = || before.rsplit(|it| !is_of_name(it)).next();
     let (name, is_plain) = match rest {
         _ if CALCULATIONS.iter().any(|it| rest.starts_with(it)) => return false,
-        [b'[', ..] => return !before.last().is_some_and(is_of_name),
+        [b'[', ..] => return !before.last().is_some_and(is_of_name) || after_index(rest) != rest,
         [b'+', b'=', ..] => (name_before().unwrap_or_default(), true),
         [b'$', b'{', inside @ ..] => {
             let (name, after) = split_name(inside.strip_prefix(b"#").unwrap_or(inside));
             let after = match (name, after) {
                 ([], [b'@' | b'*', after @ ..]) => after,
-                _ => after,
+                _ => after_index(after),
             };
             // Others compute a name, an index or an offset.
             let is_plain = match after {
@@ -102,7 +112,11 @@ fn is_plain_at(text: &[u8], at: usize, found: &mut impl FnMut(&[u8])) -> bool {
             };
             (name, is_plain)
         }
-        [b'$', after @ ..] => (split_name(after).0, true),
+        [b'$', after @ ..] => {
+            // Bash expands `$A{B,C}` to `$AB $AC`.
+            let (name, after) = split_name(after);
+            (name, !after.starts_with(b"{"))
+        }
         _ => return true,
     };
     if name.first().is_some_and(|it| !it.is_ascii_digit()) {
@@ -121,12 +135,25 @@ fn is_plain_command(command: &[u8], has_test: bool, has_bash_test: bool) -> bool
         let has_no_name = next
             .first()
             .is_none_or(|it| *it == b'$' || it.is_ascii_digit());
+        let is_of_tool = last.first().is_some_and(is_of_name) && last != b"test";
+        let (word, is_value) = value_in(word).map_or((word, false), |it| (it, true));
         match word {
-            b"set" => !has_no_name,
+            b"set" => !has_no_name && !is_value,
             // `[ -v NAME ]`, unlike `grep -v`.
-            b"-v" => !has_test || (last.first().is_some_and(is_of_name) && last != b"test"),
-            _ if is_among(word, DECLARATIONS) => !has_no_name && !next.starts_with(b"-"),
+            b"-v" => !has_test || (is_of_tool && !is_value),
+            _ if is_among(word, DECLARATIONS) => {
+                !has_no_name && !is_value && !next.starts_with(b"-")
+            }
             _ => !is_among(word, COMMANDS) && !(has_bash_test && is_among(word, COMPARISONS)),
         }
     })
+}
+
+/// Returns the end of `run=eval` or `${run:-eval}`, which can become a command.
+fn value_in(word: &[u8]) -> Option<&[u8]> {
+    let (word, signs) = match word.strip_suffix(b"}") {
+        Some(inside) => (inside, &b"=-+"[..]),
+        None => (word, &b"="[..]),
+    };
+    Some(&word[word.iter().rposition(|it| signs.contains(it))? + 1..])
 }

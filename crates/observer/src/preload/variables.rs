@@ -8,8 +8,8 @@ use crate::entry;
 use crate::sys::{self, File, Status, number};
 
 /// These read variables only with `getenv`. `awk`, `make`, `perl` and R can list them without a call.
-const TOOLS: &str = "basename cat chmod cmp cp curl cut date diff dirname du echo expr false find grep gzip head ln ls \
-    md5sum mkdir mktemp mv nohup nproc paste printf pwd readlink realpath rm rmdir sed seq sha256sum shuf sleep sort \
+const TOOLS: &str = "basename cat chmod cmp cp curl cut date diff dirname du echo expr false find flock grep gzip head ln ls \
+    md5sum mkdir mktemp mv nice nohup nproc paste printf pwd readlink realpath rm rmdir sed seq sha256sum shuf sleep sort \
     split stat tail tar tee test timeout touch tr true uniq unzip wc wget xargs";
 /// A shell with a longer text may read any variable.
 const MAX_TEXT: usize = 64 << 10;
@@ -76,7 +76,8 @@ pub(super) unsafe fn opened(descriptor: usize, path: &[u8]) {
         let is_file = Status::of(descriptor, c"").is_some_and(|it| it.is_file());
         is_file && with_content(descriptor, |it| report(it))
     };
-    let is_list = path.starts_with(b"/proc/") && path.ends_with(b"/environ");
+    // As in `/proc/self`.
+    let is_list = path.ends_with(b"environ");
     if is_list || (IS_SHELL.load(Relaxed) && path != b"/dev/null" && !is_plain()) {
         uses::variable(entry::ALL);
     }
