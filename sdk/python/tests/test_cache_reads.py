@@ -112,14 +112,51 @@ def test_data_that_the_workflow_lists_counts_only_for_its_readers(project):
         "probes": "os.path.exists('conf/b.txt')",
         "lists": "len(os.listdir('conf'))",
         "child": "subprocess.getoutput('cat conf/a.txt')",
+        "sizes": "sum(it.stat().st_size for it in os.scandir('conf') if it.name == 'a.txt')",
+        "many_sizes": "sum(os.path.getsize(f'many/{it}') for it in range(50))",
+        "links": "os.link('conf/a.txt', 'own') or open('own').read()",
+        "removes": "subprocess.getstatusoutput('unlink gone')[0]",
         "plain": "0",
     }
     write(project, bodies)
     flow = project.folder / "flow.py"
-    flow.write_text(flow.read_text().replace("workflow(", "workflow(defaults={'files': ['conf']}, "))
-    project.write({"conf/a.txt": "1"})
+    flow.write_text(flow.read_text().replace("workflow(", "workflow(defaults={'files': ['conf', 'many', 'gone']}, "))
+    project.write({"conf/a.txt": "1", "gone": "", **{f"many/{it}": "" for it in range(50)}})
     run(project)
-    project.write({"conf/a.txt": "2"})
-    assert run(project) == {"opens": "2", "child": "2"}
+    project.write({"conf/a.txt": "22", "many/49": "333"})
+    assert run(project) == {"opens": "22", "child": "22", "sizes": 2, "many_sizes": 3, "links": "22"}
     project.write({"conf/b.txt": ""})
-    assert run(project) == {"probes": True, "lists": 2}
+    flow.write_text(flow.read_text().replace(", 'gone']", "]"))
+    (project.folder / "gone").unlink()
+    assert run(project) == {"probes": True, "lists": 2, "sizes": 2, "removes": 1}
+
+
+def test_returned_folder_and_unobserved_step_depend_on_their_files(project):
+    flow = f"""
+        import os, pathlib, meson
+
+        @meson.step(cache=True)
+        def folder():
+            return pathlib.Path("data")
+
+        @meson.step
+        def names(folder):
+            return sorted(os.listdir(folder))
+
+        @meson.step(cache=True, observe=False)
+        def size():
+            return os.path.getsize("size/a")
+
+        @meson.workflow(name={project.folder.name!r}, defaults={{"files": ["data", "size"]}})
+        def flow():
+            return [names(folder()), size()]
+
+        if __name__ == "__main__":
+            print(list(flow.submit().result))
+    """
+    project.write({"flow.py": flow, "data/a": "", "size/a": ""})
+    project.run("python", "flow.py")
+    project.write({"size/a": "1"})
+    assert project.run("python", "flow.py") == "[['a'], 1]"
+    project.write({"data/b": ""})
+    assert project.run("python", "flow.py") == "[['a', 'b'], 1]"

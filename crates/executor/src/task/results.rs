@@ -51,6 +51,10 @@ impl<'a> Results<'a> {
             }
         })?;
         self.attempt.workdir.mark_stored(path);
+        if let Ok(inside) = path.strip_prefix(self.layout.work()) {
+            let mut observation = self.attempt.files.observation();
+            observation.note_result(&inside.to_string_lossy());
+        }
         Ok(ArtifactRef {
             name: name.to_owned(),
             digest: blob.digest.to_string(),

@@ -87,8 +87,8 @@ hooks! {
     utimensat: (at, path, a, b) = |next| touched(next, at, path);
     rename: (from, to) = |next| renamed(next(), [HERE, from, HERE, to]);
     renameat | renameat2: (a, from, b, to, flags) = |next| renamed(next(), [a, from, b, to]);
-    link: (from, to) = |next| used(used(next(), READ, HERE, from), CREATED, HERE, to);
-    linkat: (a, from, b, to, flags) = |next| used(used(next(), READ, a, from), CREATED, b, to);
+    link: (from, to) = |next| hard_linked(next(), [HERE, from, HERE, to]);
+    linkat: (a, from, b, to, flags) = |next| hard_linked(next(), [a, from, b, to]);
     symlink: (target, path) = |next| linked(next(), target, HERE, path);
     symlinkat: (target, at, path) = |next| linked(next(), target, at, path);
     unlink | rmdir | remove: (path) = |next| used(next(), REMOVED, HERE, path);
@@ -190,6 +190,13 @@ unsafe fn renamed(result: usize, [from_folder, from, to_folder, to]: [usize; 4])
         ),
         _ => used(result, FOUND, from_folder, from),
     }
+}
+
+/// inotify reports only the new name, so a file of the project also needs [`FOUND`].
+unsafe fn hard_linked(result: usize, [from_folder, from, to_folder, to]: [usize; 4]) -> usize {
+    used(result, FOUND, from_folder, from);
+    used(result, READ, from_folder, from);
+    used(result, CREATED, to_folder, to)
 }
 
 unsafe fn linked(result: usize, target: usize, folder: usize, path: usize) -> usize {

@@ -146,6 +146,35 @@ impl Observation {
         self.opened.watch(watcher, &layout.work());
     }
 
+    fn had(&self, path: &str) -> bool {
+        path.is_empty() || self.opened.had(path)
+    }
+
+    /// Returns the paths of the project whose sizes the step may have read. Among the probed ones, a listing would hide them.
+    fn measured(&self, opened: &Paths) -> Vec<&str> {
+        let found = self.seen.found.iter().map(String::as_str);
+        let mut files = Vec::from_iter(found.filter(|it| self.opened.had_file(it)));
+        // Imports open each file that they find, so inotify has the others too.
+        let is_opened = |tree: &str| {
+            let inside = files
+                .iter()
+                .filter(|it| tree.is_empty() || below(it, tree).is_some());
+            inside.map(|it| opened.covers(it)).min() == Some(true)
+        };
+        let trees = self.seen.trees.iter();
+        files.extend(Vec::from_iter(
+            trees.filter(|it| self.had(it) && !is_opened(it)),
+        ));
+        files
+    }
+
+    /// Notes that the executor stores a path in the working directory as a result.
+    pub fn note_result(&mut self, path: &str) {
+        if self.had(path) {
+            self.seen.add_of_project(meson_observer::entry::TREE, path);
+        }
+    }
+
     /// Returns whether [`Self::reads`] needs next to no time.
     pub fn is_unchanged(&self) -> bool {
         self.backlog() == 0 && self.report.is_current(&self.seen)
@@ -185,6 +214,9 @@ impl Observation {
             if !reads.files.iter().any(has_opened) {
                 reads.probed.add(path);
             }
+        }
+        for path in self.measured(&reads.files) {
+            reads.files.add(path);
         }
         reads.variables.extend(seen.variables.iter().cloned());
         reads.parameters.clone_from(&seen.parameters);

@@ -1,6 +1,6 @@
 //! Notes the files that any process opens in a folder, with inotify: <https://man7.org/linux/man-pages/man7/inotify.7.html>.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -35,7 +35,8 @@ struct Folder {
 #[derive(Debug, Default)]
 struct Project {
     /// Its files and folders. Other names are the step's own: they differ between its attempts, and can contain a secret.
-    paths: HashSet<String>,
+    /// True: it is a folder.
+    paths: HashMap<String, bool>,
     opened: Paths,
 }
 
@@ -93,7 +94,7 @@ impl Watcher {
                 {
                     let path = format!("{}{}", folder.path, name.to_string_lossy());
                     let mut project = lock(&folder.project);
-                    if project.paths.contains(&path) {
+                    if project.paths.contains_key(&path) {
                         project.opened.add(&path);
                     }
                 }
@@ -144,8 +145,11 @@ impl Opened {
             for entry in fs::read_dir(folder).ok()? {
                 let entry = entry.ok()?;
                 let name = entry.file_name().to_string_lossy().into_owned();
-                lock(&self.project).paths.insert(format!("{path}{name}"));
-                if entry.file_type().ok()?.is_dir() {
+                let is_folder = entry.file_type().ok()?.is_dir();
+                lock(&self.project)
+                    .paths
+                    .insert(format!("{path}{name}"), is_folder);
+                if is_folder {
                     left.push(format!("{path}{name}/"));
                 }
             }
@@ -166,7 +170,11 @@ impl Opened {
 
     /// Returns whether the project had a file or folder before the step started.
     pub(super) fn had(&self, path: &str) -> bool {
-        lock(&self.project).paths.contains(path)
+        lock(&self.project).paths.contains_key(path)
+    }
+
+    pub(super) fn had_file(&self, path: &str) -> bool {
+        lock(&self.project).paths.get(path) == Some(&false)
     }
 
     fn stop(&mut self) {

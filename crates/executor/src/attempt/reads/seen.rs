@@ -35,6 +35,8 @@ pub(super) struct Seen {
     /// The paths of the project, without the folders that were only found.
     pub(super) probed: Paths,
     pub(super) found: BTreeSet<String>,
+    /// Those below which it may have read the size of each file.
+    pub(super) trees: Paths,
     pub(super) packages: BTreeSet<String>,
     /// In the forms of [`meson_protocol::stamps`]. True: its content was read.
     pub(super) outside: BTreeMap<String, bool>,
@@ -136,14 +138,18 @@ impl Seen {
         }
     }
 
-    fn add_of_project(&mut self, kind: u8, path: &str) {
+    pub(super) fn add_of_project(&mut self, kind: u8, path: &str) {
         match kind {
             // inotify has the opened files.
             kind::FOUND if !path.is_empty() && self.found.len() < MAX_ENTRIES => {
                 self.found.insert(path.to_owned());
             }
             kind::FOUND if path.is_empty() => {}
-            kind::FOUND | kind::MISSED | kind::LISTED | kind::TREE => self.probed.add(path),
+            kind::FOUND | kind::TREE => {
+                self.probed.add(path);
+                self.trees.add(path);
+            }
+            kind::MISSED | kind::LISTED | kind::MADE | kind::REMOVED => self.probed.add(path),
             _ => {}
         }
         for (unsent, is_missed) in &mut self.unsent {

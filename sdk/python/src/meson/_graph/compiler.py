@@ -218,7 +218,7 @@ class Compiler:
         self._listed.update(listed)
         named = [added for file in _named_files(call.fields) for added in self._add(call, file)]
         found: Cache = {"files": {added: self.project.bundle.digest(added) for added in [*listed, *named]}}
-        if call.has_shared_files and not call.is_program:
+        if call.has_shared_files and not call.is_program and call.step._given.get("observe", True):
             self._shared.append((found, {it for it in listed if not is_code(it)}))
         return found
 
