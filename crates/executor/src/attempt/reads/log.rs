@@ -2,12 +2,14 @@
 //!
 //! It has texts that the step has only tried, so an entry is erased as soon as it has been read.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use meson_observer::entry::UPDATED;
+use meson_observer::entry::{FOUND, MISSED, READ, SEARCHED, UPDATED};
 use nix::fcntl::{FallocateFlags, fallocate};
 
 /// One call reads at most this much.
@@ -43,6 +45,13 @@ pub fn entries(bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
         };
         Some(Entry { kind, text, before })
     })
+}
+
+/// Returns what [`Log::take`] has returned, without the reads in this folder.
+pub fn without_reads_in(folder: &Path, bytes: &[u8]) -> Vec<u8> {
+    let is_inside = |entry: &[u8]| matches!(entry, [READ | FOUND | MISSED | SEARCHED, path @ ..] if Path::new(OsStr::from_bytes(path)).starts_with(folder));
+    let all = bytes.split_inclusive(|it| *it == 0);
+    all.filter(|it| !is_inside(it)).flatten().copied().collect()
 }
 
 impl Log {

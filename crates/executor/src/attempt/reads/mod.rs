@@ -27,7 +27,7 @@ use meson_core::run::reads::{Extent, Paths, Reads};
 use meson_core::units::Timestamp;
 
 pub use self::arguments::Named;
-pub use self::log::{Entry, Log, entries};
+pub use self::log::{Entry, Log, entries, without_reads_in};
 pub use self::opened::Watcher;
 use self::report::Report;
 use self::seen::Seen;

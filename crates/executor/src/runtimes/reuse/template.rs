@@ -27,7 +27,7 @@ use super::idle::{self, IdleProcesses};
 use super::listing::remove;
 use super::{Key, PYTHON_VERSION, Python, Reservation, Reuse, START, split_variables};
 use crate::attempt::layout::Layout;
-use crate::attempt::reads::Log;
+use crate::attempt::reads::{Log, without_reads_in};
 use crate::mutex::lock;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimiter;
@@ -71,7 +71,7 @@ struct Template {
     /// What it has written to stdout and stderr.
     printed: [Vec<u8>; 2],
     log: Log,
-    /// The entries of its imports. Each attempt begins with them.
+    /// The entries of its imports, except those about Meson's own files. Each attempt begins with them.
     observed: Vec<u8>,
     /// Its folder, with an empty working directory.
     root: PathBuf,
@@ -352,7 +352,7 @@ impl Request<'_> {
             }});
             match template.ask(&request).await? {
                 Answer::Ready if template.log.is_complete() => {
-                    template.observed = template.log.take()?;
+                    template.observed = without_reads_in(self.sandbox, &template.log.take()?);
                     Ok(Ok(template))
                 }
                 Answer::Refused { index, reason } if index < imports.len() => {
