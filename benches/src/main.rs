@@ -14,6 +14,7 @@
 //! * [`project`]: edits in a large project.
 //! * [`batches`]: a table in batches beside a plain loop.
 //! * [`scripts`]: metrics and searches beside MLflow and Optuna, dynamic workflows beside Prefect and Temporal, scripts beside `sh`, and tiny functions beside Ray.
+//!   Also each command, call, route and page at two sizes.
 //! * [`spark`]: a Spark step on separate machines, beside `spark-submit`.
 //! * [`torch`]: a gang of PyTorch on each kind of pool.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
@@ -69,7 +70,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 42] = [
+const PARTS: [&str; 43] = [
     "matching",
     "offers",
     "scale",
@@ -77,6 +78,7 @@ const PARTS: [&str; 42] = [
     "launches",
     "python",
     "tiny",
+    "breadth",
     "items",
     "observing",
     "reuse",
@@ -125,9 +127,10 @@ const LINKED: [&str; 6] = [
 ];
 
 /// These parts repeat all their measurements for `--rounds`.
-const REPEATED: [&str; 14] = [
+const REPEATED: [&str; 15] = [
     "python",
     "tiny",
+    "breadth",
     "observing",
     "slurm",
     "transfers",
@@ -325,7 +328,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "project" => project::measure(table, plan)?,
         "chaos" => chaos::measure(table, plan)?,
         "batches" => batches::measure(table, plan)?,
-        "tiny" | "training" | "dynamic" | "awaiting" | "chains" => {
+        "tiny" | "breadth" | "training" | "dynamic" | "awaiting" | "chains" => {
             scripts::measure(part, table, plan)?
         }
         "spark" => spark::measure(table, plan)?,

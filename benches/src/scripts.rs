@@ -9,7 +9,12 @@ use crate::python::script;
 
 pub(crate) fn measure(part: &str, table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let dev = Dev::start(&[]);
-    let output = script(format!("{part}.py"), &dev)?
+    let file = match part {
+        "breadth" => "breadth/main.py".to_owned(),
+        _ => format!("{part}.py"),
+    };
+    let output = script(file, &dev)?
+        .env("MESON_BENCH_WORK", plan.work.to_string())
         .env("MESON_BENCH_ROUNDS", plan.rounds.to_string())
         .env("MESON_BENCH_CLIENT", plan.bin.join("mesonctl"))
         .env("OMP_NUM_THREADS", "1")

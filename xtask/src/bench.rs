@@ -18,7 +18,7 @@ const POSTGRESQL: Need = Need {
 };
 
 /// The other engines and the libraries of the parts in Python.
-const PYTHON_PEERS: [&str; 15] = [
+const PYTHON_PEERS: [&str; 16] = [
     "ray==2.61.0",
     "dask[distributed]==2026.11.0",
     "scikit-learn==1.9.1",
@@ -30,6 +30,7 @@ const PYTHON_PEERS: [&str; 15] = [
     "prefect==3.9.8",
     "temporalio==1.38.0",
     "submitit==1.5.4",
+    "playwright==1.66.1",
     "mlflow-skinny==3.19.0",
     // MLflow needs these for SQLite.
     "sqlalchemy==2.1.10",
@@ -49,7 +50,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         shell::run(cargo().args(["build", "--quiet", "--workspace", "--bin", "bench"]))?;
         return shell::run(program(target("debug").join("bench")).arg("--pages"));
     }
-    // One part measures the web interface in a browser.
+    // Two parts measure the web interface in a browser.
     setup::debian(&[setup::BROWSER])?;
     let measured = releases::STARTED;
     let programs = dist::build(&[&measured[..], &["bench"]].concat())?;
@@ -66,6 +67,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         || [
             "python",
             "tiny",
+            "breadth",
             "items",
             "observing",
             "reuse",
