@@ -78,6 +78,19 @@ impl Engine {
         limit: usize,
         coverage: Coverage,
     ) -> Result<Page<RunSummary>, EngineError> {
+        self.find_runs_with("", filter, after, limit, coverage)
+            .await
+    }
+
+    /// Does the same for a filter that accepts only ids with this part. It reads no record of other runs.
+    pub(super) async fn find_runs_with(
+        &self,
+        id_part: &str,
+        filter: RunFilter,
+        after: Option<&str>,
+        limit: usize,
+        coverage: Coverage,
+    ) -> Result<Page<RunSummary>, EngineError> {
         let limit = self.page_size(limit);
         if filter.condition.is_some() {
             filter.clone().parse(ListRuns::ACTION)?;
@@ -90,6 +103,7 @@ impl Engine {
             limit,
             filter,
             hidden: self.hidden().clone(),
+            id_part: id_part.to_owned(),
         };
         let (pages, missing) = self.call_all_shards(&call, coverage).await?;
         // If a shard stopped its search early, it may have more runs after this position. So older
@@ -131,6 +145,7 @@ impl Engine {
             limit,
             filter,
             hidden: self.hidden().clone(),
+            id_part: String::new(),
         };
         let (pages, _) = self.call_shards(shards, &call, Coverage::Whole).await?;
         let mut items = Vec::from_iter(pages.into_iter().flat_map(|page| page.items));
@@ -258,6 +273,9 @@ shard_call! {
         /// The condition is not evaluated for the runs of these owners, because its errors could show their values.
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         hidden: BTreeSet<Owner>,
+        /// Each id that the filter accepts contains this. It only saves time.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        id_part: String,
     } -> RunPage;
 }
 
@@ -276,7 +294,7 @@ impl ShardCall for ListRuns {
         let max_read = leader.node.limits().page_scan;
         let mut page = RunPage {
             items: Vec::new(),
-            searched_to: self.after,
+            searched_to: self.after.clone(),
         };
         let filter = self.filter.parse(Self::ACTION)?;
         let index = Index::choose(&reader, &filter)?;
@@ -286,13 +304,17 @@ impl ShardCall for ListRuns {
             let part = index.page(&reader, page.searched_to.as_ref())?;
             let is_last = part.len() < INDEX_PAGE;
             for (at, run) in part {
-                let is_late = read > 0 && start.elapsed() > SEARCH_FOR;
+                let is_late = page.searched_to != self.after && start.elapsed() > SEARCH_FOR;
                 if page.items.len() == self.limit
                     || read == max_read
                     || spent > limits::FUEL
                     || is_late
                 {
                     return Ok(page);
+                }
+                if !run.as_str().contains(&self.id_part) {
+                    page.searched_to = Some((at, run));
+                    continue;
                 }
                 read += 1;
                 let item = match RunInfo::read(&reader, &run, |name| filter.reads_param(name)) {

@@ -68,13 +68,16 @@ impl Engine {
             );
             if let Some(script) = script {
                 let same = format!("{condition} && {}", script_condition(script));
-                ids = self.search(same, 1, &mut missing).await?;
+                ids = self.search("", same, 1, &mut missing).await?;
             }
             if ids.is_empty() {
-                ids = self.search(condition, 1, &mut missing).await?;
+                ids = self.search("", condition, 1, &mut missing).await?;
             }
         } else if let Some(condition) = short_id_condition(name) {
-            ids.splice(..0, self.search(condition, NAMED, &mut missing).await?);
+            ids.splice(
+                ..0,
+                self.search(name, condition, NAMED, &mut missing).await?,
+            );
         }
 
         if ids.len() > 1 {
@@ -143,6 +146,7 @@ impl Engine {
     /// Returns the newest runs that fulfill a condition. Adds the shards that do not answer to `missing`.
     async fn search(
         &self,
+        id_part: &str,
         condition: String,
         limit: usize,
         missing: &mut Vec<MissingShard>,
@@ -153,7 +157,8 @@ impl Engine {
         };
         let (mut ids, mut after) = (Vec::new(), None);
         loop {
-            let page = self.find_runs(
+            let page = self.find_runs_with(
+                id_part,
                 filter.clone(),
                 after.as_deref(),
                 limit - ids.len(),
