@@ -6,7 +6,7 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, Path, Payload, Query};
 use futures::{StreamExt, TryStreamExt};
-use meson_artifacts::{Error, LogKey, Saver, Store};
+use meson_artifacts::{Error, LogKey, LogScope, Saver, Store};
 use meson_core::run::SavedFolder;
 use meson_core::search::Score;
 use meson_core::units::Bytes;
@@ -136,11 +136,15 @@ pub(crate) async fn curves(
 ) -> Response {
     let failed = |error: Error| Refusal::store("read metrics", &error);
     let run = run_id(&run)?;
-    let mut keys = state
-        .stores
-        .summaries(run.as_str(), query.step.as_deref())
-        .await
-        .map_err(failed)?;
+    let scope = LogScope {
+        run: run.as_str(),
+        step: query.step.as_deref(),
+        iteration: query
+            .iterations
+            .as_deref()
+            .filter(|it| query.step.is_some() && !it.contains(',')),
+    };
+    let mut keys = state.stores.summaries(scope).await.map_err(failed)?;
     let mut lost = state.engine.attempts_without_store(&run).await?;
     lost.retain(|(task, _)| query.step.as_ref().is_none_or(|step| *step == task.step));
     if let Some(wanted) = &query.iterations {

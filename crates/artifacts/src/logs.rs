@@ -86,7 +86,12 @@ impl LogScope<'_> {
     }
 
     fn folder(&self) -> Result<String, Error> {
-        let mut parts = vec![run_folder(self.run)?];
+        self.folder_in(run_folder(self.run)?)
+    }
+
+    /// Returns its part of a folder that has steps, and iterations in these.
+    pub(crate) fn folder_in(&self, top: String) -> Result<String, Error> {
+        let mut parts = vec![top];
         if let Some(step) = self.step {
             parts.push(encode("step", step)?);
             parts.extend(

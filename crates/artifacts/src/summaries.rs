@@ -48,33 +48,31 @@ impl LogStore {
         self.packed(&key).await?.map_or(alone, Ok)
     }
 
-    /// Returns the attempts of a run or a step that have a summary, in no order.
+    /// Returns the attempts in a scope that have a summary, in no order.
     ///
     /// # Errors
     /// [`Error::Name`], or an error of the store.
-    pub async fn summaries(&self, run: &str, step: Option<&str>) -> Result<Vec<LogKey>, Error> {
-        let mut folder = folder(run)?;
-        if let Some(step) = step {
-            folder = format!("{folder}/{}", encode("step", step)?);
-        }
+    pub async fn summaries(&self, scope: LogScope<'_>) -> Result<Vec<LogKey>, Error> {
+        let folder = scope.folder_in(folder(scope.run)?)?;
         let key = |path: &str| {
             let mut parts = path.rsplit('/');
             Some(LogKey {
                 attempt: parts.next()?.parse().ok()?,
                 iteration: decode(parts.next()?)?,
                 step: decode(parts.next()?)?,
-                run: run.to_owned(),
+                run: scope.run.to_owned(),
                 rank: 0,
                 stream: SUMMARY.to_owned(),
             })
         };
         let objects: Vec<_> = self.store.backend.list(&folder, None).try_collect().await?;
         let mut keys = Vec::from_iter(objects.iter().filter_map(|it| key(&it.path)));
-        let mut packs = self.packs(LogScope { step, ..run.into() }, true)?;
+        let mut packs = self.packs(scope, true)?;
         while let Some(pack) = packs.try_next().await? {
             let packed = pack.streams.into_iter().map(|it| it.0);
             keys.extend(packed.filter(|it| it.stream == SUMMARY));
         }
+        keys.retain(|it| scope.has(&it.step, &it.iteration));
         Ok(keys)
     }
 }

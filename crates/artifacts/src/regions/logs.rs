@@ -111,13 +111,9 @@ impl Stores {
     ///
     /// # Errors
     /// [`Error::Name`], or an error of a store.
-    pub async fn summaries(
-        &self,
-        run: &str,
-        step: Option<&str>,
-    ) -> Result<Vec<(LogKey, Store)>, Error> {
+    pub async fn summaries(&self, scope: LogScope<'_>) -> Result<Vec<(LogKey, Store)>, Error> {
         let list = |store: Store| async move {
-            let keys = store.logs().summaries(run, step).await?;
+            let keys = store.logs().summaries(scope).await?;
             Ok(Vec::from_iter(
                 keys.into_iter().map(|key| (key, store.clone())),
             ))

@@ -66,8 +66,16 @@ pub(crate) async fn suite(store: &BlobStore) {
         };
         assert_eq!(logs.list(scope).await.unwrap().len(), count);
     }
-    let summaries = BTreeSet::from_iter(logs.summaries("sweep-1", None).await.unwrap());
+    let summaries = BTreeSet::from_iter(logs.summaries("sweep-1".into()).await.unwrap());
     assert_eq!(summaries, [key("", SUMMARY), key("3-8", SUMMARY)].into());
+    for (iteration, count) in [("", 1), ("3-8", 1), ("3-7", 0)] {
+        let scope = LogScope {
+            run: "sweep-1",
+            step: Some("fit"),
+            iteration: Some(iteration),
+        };
+        assert_eq!(logs.summaries(scope).await.unwrap().len(), count);
+    }
     assert_eq!(
         logs.summary(&key("3-8", "stdout")).await.unwrap(),
         "summary of 3-8"

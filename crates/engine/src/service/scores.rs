@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meson_artifacts::{Error, LogKey, Store, Stores};
+use meson_artifacts::{Error, LogKey, LogScope, Store, Stores};
 use meson_core::definition::{Definition, NodeKind};
 use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_core::run::Reuse;
@@ -119,8 +119,9 @@ async fn summaries(
     run: &str,
     step: Option<&str>,
 ) -> Result<Vec<(LogKey, Store)>, EngineError> {
+    let scope = LogScope { step, ..run.into() };
     match stores {
-        Some(stores) => stores.summaries(run, step).await.map_err(unreadable),
+        Some(stores) => stores.summaries(scope).await.map_err(unreadable),
         None => Ok(Vec::new()),
     }
 }

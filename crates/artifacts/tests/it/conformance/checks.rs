@@ -118,7 +118,7 @@ async fn logs_appear_at_once(stores: [BlobStore; 2]) {
     for _ in 0..2 {
         assert_eq!(read().await, "");
         assert_eq!(report().await, None);
-        assert_eq!(reader.summaries(&out.run, None).await.unwrap(), []);
+        assert_eq!(reader.summaries(out.run.as_str().into()).await.unwrap(), []);
         writer.append(&out, 0, "one ".into()).await.unwrap();
         assert_eq!(read().await, "one ");
         writer.append(&out, 4, "two".into()).await.unwrap();

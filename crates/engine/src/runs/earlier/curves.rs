@@ -18,7 +18,7 @@ pub(crate) struct Curves(BTreeMap<[String; 3], Vec<(LogKey, Store)>>);
 
 impl Curves {
     pub(crate) async fn add_run(&mut self, stores: &Stores, run: &RunId) -> Result<(), Error> {
-        for (mut key, store) in stores.summaries(run.as_str(), None).await? {
+        for (mut key, store) in stores.summaries(run.as_str().into()).await? {
             METRICS.clone_into(&mut key.stream);
             let name = [&key.run, &key.step, &key.iteration].map(String::clone);
             self.0.entry(name).or_default().push((key, store));
