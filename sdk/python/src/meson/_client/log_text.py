@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from .client import Client, path
 
 
-def blocks(client: Client, task: str, stream: str) -> Iterator[bytes]:
-    """Returns a stream of a task, as far as it is stored."""
+def blocks(client: Client, task: str, stream: str, size: float = float("inf")) -> Iterator[bytes]:
+    """Returns a stream of a task, as far as it is stored. Its known `size` saves the request that finds its end."""
     offset, before = 0, -1
-    while offset != before:
+    while offset != before and offset < size:
         with client.open("GET", path("tasks", task, "logs", stream), {"offset": offset}) as response:
             yield client.read(response)
             offset, before = int(response.headers["Meson-Next-Offset"]), offset
@@ -27,7 +27,7 @@ def read(client: Client, run: str, steps: list[str]) -> str:
         logs.sort(key=lambda it: starts.get((it["step"], it["iteration"], it["attempt"]), float("inf")))
     texts = {}
     for log in logs:
-        text = b"".join(blocks(client, log["task"], log["stream"])).decode(errors="replace") if log["bytes"] else ""
+        text = b"".join(blocks(client, log["task"], log["stream"], log["bytes"])).decode(errors="replace")
         text += f"\nmeson: {log['missing']}\n" if log.get("missing") else ""
         if text:
             texts[f"==> {log['task'].removeprefix(f'{run}.')} {log['stream']} <==\n"] = text
