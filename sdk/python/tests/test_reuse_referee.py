@@ -57,6 +57,8 @@ APART_SEEDS = [
     6536,  # the helpers of two scripts change
     8300,  # the data of a cached step changes, and a step inserts into SQLite
 ]
+# Projects on separate machines take much longer.
+MAX_APART = 75
 WAYS = ("retry", "from", "cache")
 MAX_NEEDLESS_SHARE = 0.05
 # With fewer unaffected steps, a single project could exceed that share.
@@ -173,7 +175,7 @@ def test_continued_run_equals_fresh_run(seed, cluster, compiled, empty_mlflow, t
     compare(seed, case, copy, totals["one machine"])
 
 
-@pytest.mark.parametrize("seed", seeds(APART_SEEDS))
+@pytest.mark.parametrize("seed", seeds(APART_SEEDS)[:MAX_APART])
 def test_continued_run_equals_fresh_run_on_machines(seed, machines, empty_mlflow, tmp_path, monkeypatch, totals):
     monkeypatch.setenv("MESON_URL", machines.url)
     case, shared = generate(seed, is_apart=True), machines.shared_folder()

@@ -184,7 +184,7 @@ pub(super) fn reuse_referee() -> anyhow::Result<Command> {
     let mut pytest = pytest(&venv, PACKAGE, PACKAGE)?;
     pytest
         .arg("tests/test_reuse_referee.py")
-        .env("MESON_EXAMPLES", "3");
+        .env("MESON_EXAMPLES", "12");
     Ok(pytest)
 }
 
