@@ -1,4 +1,4 @@
-"""A cached shell gives the output of a fresh one after each change of a variable. A plain one ignores other variables."""
+"""A cached shell gives the output of a fresh one after each change of a variable. A plain one ignores the others."""
 
 import json
 import subprocess
