@@ -1,4 +1,4 @@
-//! A library that each process of a step preloads. It appends the paths that the process uses to a log of [`entry`] values.
+//! A library that each process of a step preloads. It appends the paths and variables that the process uses to a log of [`entry`] values.
 //!
 //! It must not change a program:
 //!

@@ -18,7 +18,7 @@ PLAIN = [
     "env OTHER=1 sh -c 'echo $SHOP_RATE'",
 ]
 COMPUTED = [
-    'name=SHOP; eval "echo \\$${name}_RATE"',
+    'name=SHOP\n# echo \\\neval "echo \\$${name}_RATE"',
     'name=SHOP; run=${DRY:-eval}; $run "echo \\$${name}_RATE"',
     "list=export; $list | grep SHOP_R",
     "cd /proc/self; cat environ | tr '\\0' '\\n' | grep ^SHOP",

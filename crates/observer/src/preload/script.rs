@@ -63,7 +63,11 @@ pub(super) fn is_given_commands(line: &[u8]) -> bool {
 
 /// Passes on each name, and returns whether the text is plain. It overwrites the text.
 pub(super) fn find_variables(text: &mut [u8], mut found: impl FnMut(&[u8])) -> bool {
-    let text = without(text, |rest| if rest.starts_with(b"\\\n") { 2 } else { 0 });
+    // A backslash joins a word with the next line. Between words, the line break stays, because it may end a comment.
+    let text = without(text, |rest| match rest {
+        [b' ', b'\\', b'\n', ..] | [b'\\', b'\n', ..] => 2,
+        _ => 0,
+    });
     if !(0..text.len()).all(|at| is_plain_at(text, at, &mut found)) {
         return false;
     }

@@ -49,7 +49,12 @@ pub fn entries(bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
 
 /// Returns what [`Log::take`] has returned, without the reads in this folder.
 pub fn without_reads_in(folder: &Path, bytes: &[u8]) -> Vec<u8> {
-    let is_inside = |entry: &[u8]| matches!(entry, [READ | FOUND | MISSED | SEARCHED, path @ ..] if Path::new(OsStr::from_bytes(path)).starts_with(folder));
+    let is_inside = |entry: &[u8]| match entry {
+        [READ | FOUND | MISSED | SEARCHED, path @ ..] => {
+            Path::new(OsStr::from_bytes(path)).starts_with(folder)
+        }
+        _ => false,
+    };
     let all = bytes.split_inclusive(|it| *it == 0);
     all.filter(|it| !is_inside(it)).flatten().copied().collect()
 }
