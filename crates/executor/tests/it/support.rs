@@ -213,7 +213,10 @@ pub(crate) fn alive(pid: i32) -> bool {
 }
 
 pub(crate) fn children_of(pid: i32) -> Vec<i32> {
-    let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
+    let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
+    // The process may have ended since the list of its parent.
+    assert!(list.is_ok() || !alive(pid), "{list:?}");
+    let list = list.unwrap_or_default();
     Vec::from_iter(list.split_whitespace().map(|it| it.parse().unwrap()))
 }
 
