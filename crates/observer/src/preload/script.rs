@@ -12,7 +12,8 @@ const DECLARATIONS: &str = "export local readonly";
 /// In `[[ … ]]`, these calculate.
 const COMPARISONS: &str = "-eq -ge -gt -le -lt -ne";
 
-fn is_among(word: &[u8], list: &str) -> bool {
+/// `list` has words with spaces between them.
+pub(super) fn is_among(word: &[u8], list: &str) -> bool {
     list.split(' ').any(|it| it.as_bytes() == word)
 }
 

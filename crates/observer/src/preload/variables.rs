@@ -38,7 +38,7 @@ pub(super) unsafe fn start() -> bool {
         && match &path[folder.len() + 1..] {
             b"bash" | b"dash" => start_shell(),
             b"env" => with_arguments(|it| script::env_starts_program(it)),
-            name => TOOLS.split(' ').any(|it| it.as_bytes() == name),
+            name => script::is_among(name, TOOLS),
         };
     IS_TOOL.store(reports && !IS_SHELL.load(Relaxed), Relaxed);
     reports
