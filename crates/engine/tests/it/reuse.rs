@@ -9,9 +9,14 @@ use bytes::Bytes;
 use meson_artifacts::{Digest, StoreConfig, Stores};
 use meson_core::definition::{Cache, Definition, Param, ParamType, Replication, Step};
 use meson_core::expression::Template;
+use meson_core::run::judge::{Sight, Stamp};
+use meson_core::run::reads::Extent;
+use meson_core::run::{FailureClass, Reads};
 use meson_core::units::Timestamp;
 use meson_engine::{Group, Layout, Topology};
 use meson_protocol::api::SubmitRun;
+use meson_protocol::check;
+use meson_protocol::task::TaskResult;
 use serde_json::json;
 
 use crate::flows::{artifact_ref, for_each_of, producer, sequence, task, workflow};
@@ -106,6 +111,44 @@ async fn cached_step_runs_again_only_after_a_change() {
     );
     let after = first_step(&world, with_month("w-6", 11)).await;
     assert_eq!(after, seen("memoized", "reused from run w-5", "w-5"));
+    world.close().await;
+}
+
+#[actix::test]
+async fn check_of_outside_files_runs_again_after_its_task_is_lost() {
+    let losses = Arc::new(AtomicU64::new(2));
+    let left = Arc::clone(&losses);
+    let cluster = Cluster::new(Duration::ZERO, move |task, payload| {
+        let (text, changed_at) = ("1".to_owned(), Some(Timestamp(1)));
+        if !check::is_check(&payload.spec) {
+            let reads = Reads {
+                outside: [("/data/rows".to_owned(), text)].into(),
+                extent: Extent::Whole,
+                ..Reads::default()
+            };
+            return Fate::Report(Box::new(TaskResult {
+                outputs: [("run".to_owned(), json!(task.run))].into(),
+                reads: Some(Box::new(reads)),
+                ..TaskResult::default()
+            }));
+        }
+        match left.try_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1)) {
+            Ok(_) => Fate::Fail(FailureClass::Infrastructure),
+            Err(_) => Fate::Succeed(check::answer(&[Sight::Found(Stamp { text, changed_at })])),
+        }
+    });
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::open(dir.path(), &cluster).await;
+    let definition = workflow("w", cached("fit"));
+    first_step(&world, request("w-1", &definition)).await;
+    let second = first_step(&world, request("w-2", &definition)).await;
+    assert_eq!(second, seen("memoized", "reused from run w-1", "w-1"));
+    assert_eq!(losses.load(Ordering::SeqCst), 0);
+
+    losses.store(u64::MAX, Ordering::SeqCst);
+    let (state, reuse, _) = first_step(&world, request("w-3", &definition)).await;
+    assert_eq!(state, "succeeded");
+    assert!(reuse.contains("/data/rows was not checked"), "{reuse}");
     world.close().await;
 }
 

@@ -14,7 +14,7 @@ use meson_broker::{BrokerContext, BrokerFactory};
 use meson_core::ids::TaskId;
 use meson_core::run::{Failure, FailureCause, FailureClass};
 use meson_protocol::api::{PoolView, Reason};
-use meson_protocol::task::{TaskPayload, TaskResult, Usage};
+use meson_protocol::task::{TaskPayload, TaskResult};
 use meson_protocol::worker::WorkerAnswer;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -25,8 +25,8 @@ use tokio_stream::wrappers::WatchStream;
 pub(crate) enum Fate {
     /// It succeeds with these outputs.
     Succeed(BTreeMap<String, Value>),
-    /// It succeeds with this usage.
-    Use(Usage),
+    /// It succeeds with this result.
+    Report(Box<TaskResult>),
     /// It fails with this class.
     Fail(FailureClass),
     /// It runs until it is killed.
@@ -339,15 +339,9 @@ impl ScriptedBroker {
                         data: result.encode().unwrap().into(),
                     }
                 }
-                Fate::Use(usage) => {
-                    let result = TaskResult {
-                        usage: *usage,
-                        ..TaskResult::default()
-                    };
-                    AttemptState::Finished {
-                        data: result.encode().unwrap().into(),
-                    }
-                }
+                Fate::Report(result) => AttemptState::Finished {
+                    data: result.encode().unwrap().into(),
+                },
                 Fate::Fail(class) => {
                     let failure = Failure::new(*class, "scripted");
                     let result = TaskResult {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use meson_core::units::Timestamp;
-use meson_protocol::task::Usage;
+use meson_protocol::task::{TaskResult, Usage};
 
 use crate::flows::{task, workflow};
 use crate::scripted::{Cluster, Fate};
@@ -22,13 +22,17 @@ async fn running_run_shows_the_time_left() {
             return Fate::Hang;
         }
         clock.fetch_add(10 * MINUTE, Ordering::SeqCst);
-        Fate::Use(Usage {
+        let usage = Usage {
             peak_rss_bytes: 1,
             cpu_ms: 1,
             wall_ms: 8 * MINUTE,
             start_ms: None,
             gpu: None,
-        })
+        };
+        Fate::Report(Box::new(TaskResult {
+            usage,
+            ..TaskResult::default()
+        }))
     });
     let clock = Arc::clone(&now);
     let world = World::open_with(dir.path(), &cluster, 2, |options| {

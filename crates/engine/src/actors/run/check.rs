@@ -10,12 +10,13 @@ use meson_core::expression::{Expression, Piece, ResolvedText};
 use meson_core::ids::{Instance, NodeId};
 use meson_core::residency::Residency;
 use meson_core::run::judge::{Sight, Site};
-use meson_core::run::{Input, LaunchSpec, Outcome};
+use meson_core::run::limits::INFRASTRUCTURE_RETRIES;
+use meson_core::run::{FailureClass, Input, LaunchSpec, Outcome};
 use meson_core::units::{self, Timestamp};
 use meson_protocol::check;
 use meson_protocol::task::TaskPayload;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::actors::ActorLeader;
 use crate::actors::messages::{
@@ -38,17 +39,45 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    /// Returns a sight for each path, or why there are none.
+    /// Returns a sight for each path, or why there are none. A lost task is replaced, like the attempt of a step.
     pub(super) async fn check(
         &self,
         site: &Site,
         paths: &[String],
         within: Duration,
     ) -> Result<Vec<Sight>, String> {
-        let (node, now) = (&self.leader.node, self.leader.node.now());
+        let node = &self.leader.node;
         if let Some(problem) = (node.missing_pool(&site.regions)).filter(|_| site.pool.is_empty()) {
             return Err(problem);
         }
+        let route = node.route(&self.run, &site.pool, &site.regions);
+        let (pool, end) = (route.pool(), Instant::now() + within);
+        let mut retries = 0..INFRASTRUCTURE_RETRIES;
+        loop {
+            let problem = match self.run_task(site, paths, end).await? {
+                Some(it) if is_lost(&it) && retries.next().is_some() => continue,
+                Some(Outcome::Succeeded { outputs }) => match check::sights(&outputs) {
+                    Some(sights) if sights.len() == paths.len() => return Ok(sights),
+                    _ => format!("the executor of pool {pool} has an earlier release"),
+                },
+                Some(Outcome::Failed(it)) => {
+                    format!("the check in pool {pool} failed: {}", it.message)
+                }
+                Some(Outcome::Killed) => format!("the check in pool {pool} was stopped"),
+                None => format!("pool {pool} has not run the check within {within:?}"),
+            };
+            return Err(problem);
+        }
+    }
+
+    /// Returns `None` if the task has not ended in time.
+    async fn run_task(
+        &self,
+        site: &Site,
+        paths: &[String],
+        end: Instant,
+    ) -> Result<Option<Outcome>, String> {
+        let (node, now) = (&self.leader.node, self.leader.node.now());
         let number = self.started.replace(self.started.get().wrapping_add(1));
         let task = check::task(&self.run, now, number);
         let mut spec = TaskPayload::of(task.clone(), check::program()).spec;
@@ -56,8 +85,6 @@ impl Checker {
         place(&mut spec, site);
         let (ended, outcome) = oneshot::channel();
         let ended = Mutex::new(Some(ended));
-        let route = node.route(&self.run, &site.pool, &site.regions);
-        let pool = route.pool().to_owned();
         let seed = StepSeed {
             entered_at: None,
             node: node.clone(),
@@ -69,28 +96,28 @@ impl Checker {
             limits: BTreeMap::new(),
             tasks: 1,
             claim: None,
-            route,
+            route: node.route(&self.run, &site.pool, &site.regions),
             residency: self.residency.clone(),
             since: None,
         };
         let child = self.steps.start_child(step::child(seed, None));
         let child = child.map_err(|_| "the run has no room for another task".to_owned())?;
-        match timeout(within, outcome).await {
-            Ok(Ok(Outcome::Succeeded { outputs })) => check::sights(&outputs)
-                .filter(|it| it.len() == paths.len())
-                .ok_or_else(|| format!("the executor of pool {pool} has an earlier release")),
-            Ok(Ok(Outcome::Failed(it))) => {
-                Err(format!("the check in pool {pool} failed: {}", it.message))
-            }
-            Ok(_) => Err(format!("the check in pool {pool} was stopped")),
+        match timeout_at(end, outcome).await {
+            Ok(outcome) => Ok(Some(outcome.unwrap_or(Outcome::Killed))),
             Err(_) => {
                 // If the actor is gone, the broker kills the task.
                 let _ = child.try_send(KillStep);
-                Err(format!(
-                    "pool {pool} has not run the check within {within:?}"
-                ))
+                Ok(None)
             }
         }
+    }
+}
+
+fn is_lost(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Succeeded { .. } => false,
+        Outcome::Failed(it) => it.class == FailureClass::Infrastructure && it.retryable,
+        Outcome::Killed => true,
     }
 }
 
