@@ -47,8 +47,9 @@ async fn new_nodes_continue_from_the_backup_of_a_lost_cluster() {
     let _alone = alone();
     let three = Three::start().await;
     std::fs::write(three.folder.path().join("script.sh"), "true").expect("a file");
+    // The new nodes have no agents, so the retry must not wait for a check of outside files.
     let file = three.workflow(
-        "a = command(run = \"sh script.sh\", files = [\"script.sh\"])\nworkflow(name = \"w\", flow = start >> a >> end)\n",
+        "a = command(run = \"sh script.sh\", files = [\"script.sh\"], observe = False)\nworkflow(name = \"w\", flow = start >> a >> end)\n",
     );
     let run = three.submit(&file).await;
     assert_eq!(three.ended(&run).await["state"], "succeeded");
