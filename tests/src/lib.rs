@@ -38,21 +38,8 @@ pub fn free_port() -> u16 {
     free_ports(1).expect("a free port")[0]
 }
 
-/// Returns the number of repetitions or the size for a test. It is `long` in the profile of that name, which must select the test.
+/// Returns the number of repetitions or the size for a test. It is `long` in nextest's profile of that name.
 pub fn amount<T>(usual: T, long: T) -> T {
-    if let Ok(test) = std::env::var("NEXTEST_TEST_NAME") {
-        let config = include_str!("../../.config/nextest.toml");
-        let filter = config
-            .lines()
-            .skip_while(|it| *it != "[profile.long]")
-            .take_while(|it| !it.is_empty());
-        let patterns = filter.flat_map(|line| line.split('/').skip(1).step_by(2));
-        let mut names = patterns.flat_map(|it| it.split('|'));
-        assert!(
-            names.any(|name| format!("^{test}").contains(name)),
-            "the long amount of {test} never runs; add its name to the profile `long` in .config/nextest.toml"
-        );
-    }
     match std::env::var("NEXTEST_PROFILE").as_deref() {
         Ok("long") => long,
         _ => usual,

@@ -6,6 +6,8 @@ use meson_tests::pool::Pool;
 use meson_tests::{Dev, amount, available, path, root, text};
 
 const PLAYWRIGHT: &str = "node_modules/.bin/playwright";
+/// The stories of `cargo xtask test`. The others are long tests.
+const MAIN: [&str; 3] = ["runs.story.ts", "text.story.ts", "values.story.ts"];
 /// The stories that need a cluster with tokens.
 const SIGN_IN: &str = "sign-in.story.ts";
 /// The stories that need a provider of OpenID Connect.
@@ -40,18 +42,26 @@ pub(crate) fn run_stories(names: impl IntoIterator<Item = String>, variables: &[
     assert!(tested.status.success(), "{}", text(&tested));
 }
 
-#[test]
-fn people_can_use_the_web_interface() {
+fn run_with_dev(names: impl Iterator<Item = String>) {
     if !has_browser() {
         return;
     }
     let dev = Dev::start(&["--resources", "cpus:8;mem:4096;disk:20000"]);
-    let files = std::fs::read_dir(root().join("web/stories")).unwrap();
-    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let names =
-        names.filter(|name| name.ends_with(".story.ts") && name != SIGN_IN && name != SIGN_ON);
     let filter = amount(Some(format!("--grep-invert={LARGE}")), None);
     run_stories(names.chain(filter), &[("MESON_URL", dev.url())]);
+}
+
+#[test]
+fn people_can_use_the_web_interface() {
+    run_with_dev(MAIN.into_iter().map(str::to_owned));
+}
+
+#[test]
+fn further_stories_pass() {
+    let files = std::fs::read_dir(root().join("web/stories")).unwrap();
+    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    let elsewhere = [&MAIN[..], &[SIGN_IN, SIGN_ON]].concat();
+    run_with_dev(names.filter(|it| it.ends_with(".story.ts") && !elsewhere.contains(&it.as_str())));
 }
 
 #[test]

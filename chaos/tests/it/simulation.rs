@@ -113,7 +113,7 @@ fn nodes_with_bad_disks_are_repaired() {
 /// The first four seeds have long queues, upgrades and clocks that jump.
 #[test]
 fn automation_keeps_its_promises() {
-    let seeds = amount("4", "8");
+    let seeds = amount("2", "8");
     simulate(&["--subject", "automation", "--first", "1", "--seeds", seeds]);
 }
 

@@ -45,7 +45,8 @@ pub(crate) struct Options {
     /// Run only the short tests that need neither root nor a server, without the checks.
     #[arg(long)]
     quick: bool,
-    /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch,
+    /// Run the long tests, and all other tests of Rust with larger amounts. The filter `python-package` selects
+    /// those of the Python package, `callbacks` those with PyTorch,
     /// `clusters` those on a busy Slurm and Kubernetes, `cgroups` those in a virtual machine,
     /// `observer` programs like Go and gdb, `differential` generated Python workflows, and `reuse-referee` continued runs with real libraries.
     #[arg(long, conflicts_with = "quick")]
@@ -135,7 +136,9 @@ impl TestRun {
         if scope.python {
             for part in python::parts()? {
                 suites.push(Box::new(move || {
-                    self.quiet_suite(&format!("tests of {}", part.name), tools, || part.command())
+                    self.quiet_suite(&format!("tests of {}", part.name), tools, || {
+                        part.without_long_tests()
+                    })
                 }));
             }
             for version in python::OLDEST_AND_NEWEST {
@@ -245,12 +248,14 @@ impl TestRun {
             self.phases.run(BUILD, rust::build_programs)?;
             self.quiet_suite("tests of control groups", &Tools::new()?, clusters::cgroups)
         };
-        let differential = || {
+        let with_packages = |name, suite: fn() -> anyhow::Result<Command>| {
             self.phases.run(BUILD, rust::build_programs)?;
             let mut tools = Tools::new()?;
             Tool::named("Python packages").map_or(Ok(()), |it| tools.install(it))?;
-            self.quiet_suite("generated Python workflows", &tools, python::differential)
+            self.quiet_suite(name, &tools, suite)
         };
+        let differential = || with_packages("generated Python workflows", python::differential);
+        let package = || with_packages("long tests of Python", python::long);
         let reuse = || {
             self.phases.run(BUILD, rust::build_programs)?;
             self.quiet_suite("referee for reuse", &Tools::new()?, python::reuse_referee)
@@ -265,6 +270,7 @@ impl TestRun {
         };
         let large = |version| self.front_end(&Tools::new()?, version, python::LARGE);
         match filter {
+            Some("python-package") => package(),
             Some("differential") => differential(),
             Some("reuse-referee") => reuse(),
             Some("observer") => observer(),
@@ -274,6 +280,7 @@ impl TestRun {
             Some(filter) => self.filtered("long", filter),
             None => all_passed(vec![
                 self.filtered("long", "_"),
+                package(),
                 differential(),
                 reuse(),
                 all_passed(python::OLDEST_AND_NEWEST.map(large).into()),

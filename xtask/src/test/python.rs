@@ -39,8 +39,11 @@ const FRONT_END: &[&str] = &[
 /// Selects their largest tests. Only the long trials repeat these on the oldest and the newest Python.
 pub(super) const LARGE: &str = "too_many_steps or remedy_for_many_calls or despite_kills";
 
-/// The packages of these tests. They have no versions, because no version supports each Python. Python compiles
-/// the few modules that they import.
+/// Selects the tests of the package that only the long trials run.
+const LONG: &str = "too_many_steps or large_results_reach or flows_give_the_results";
+
+/// The packages of the tests of the front end. They have no versions, because no version supports each Python.
+/// Python compiles the few modules that they import.
 const FOR_FRONT_END: &[&str] = &[
     "--no-compile",
     "pytest",
@@ -117,9 +120,15 @@ impl Part {
         }
     }
 
-    pub(super) fn command(&self) -> anyhow::Result<Command> {
+    fn command(&self) -> anyhow::Result<Command> {
         let mut pytest = pytest(&cache()?.join("venv"), &self.folder, &self.name)?;
         pytest.args(&self.files);
+        Ok(pytest)
+    }
+
+    pub(super) fn without_long_tests(&self) -> anyhow::Result<Command> {
+        let mut pytest = self.command()?;
+        pytest.args(["-k", &format!("not ({LONG})")]);
         Ok(pytest)
     }
 }
@@ -165,6 +174,13 @@ pub(super) fn existing(files: &BTreeSet<String>) -> Vec<&String> {
 pub(super) fn some(files: &[&String]) -> anyhow::Result<Command> {
     let mut pytest = Part::whole(PACKAGE).command()?;
     pytest.args(files);
+    Ok(pytest)
+}
+
+/// Returns the command for the tests that [`Part::without_long_tests`] leaves out.
+pub(super) fn long() -> anyhow::Result<Command> {
+    let mut pytest = Part::whole(PACKAGE).command()?;
+    pytest.args(["-k", LONG]);
     Ok(pytest)
 }
 
