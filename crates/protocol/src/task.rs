@@ -309,6 +309,13 @@ pub struct TaskResult {
     pub reads: Option<Box<meson_core::run::Reads>>,
 }
 
+/// Two fields of an encoded [`TaskResult`]. Decoding them skips its outputs and its reads, which can be large.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct ResultMarks {
+    pub late_log: Option<u64>,
+    pub entered_at: Option<Timestamp>,
+}
+
 /// A message from a running executor. Messages may be lost. The one with the highest sequence
 /// number is valid.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -354,6 +361,7 @@ wire::framed! {
     TaskPayload, "a task's description", MAX_TASK_BYTES;
     Started, "a task's start", MAX_TASK_BYTES;
     TaskResult, "a task's result", MAX_TASK_BYTES;
+    ResultMarks, "a task's result", MAX_TASK_BYTES;
     ExecutorMessage, "an executor's message", MAX_MESSAGE_BYTES;
 }
 

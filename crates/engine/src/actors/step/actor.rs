@@ -272,9 +272,13 @@ impl Handler<Signal> for StepActor {
     type Result = ();
 
     fn handle(&mut self, mut signal: Signal, ctx: &mut Self::Context) {
-        super::result::discard_if_foreign(&mut signal, self.seed.entered_at);
-        if let Some((task, end)) = super::result::late_log(&signal) {
-            self.seed.node.cleanup().log_is_short(task, end);
+        if let Signal::Update(update) = &mut signal
+            && let Some(end) = super::result::screen(&mut update.state, self.seed.entered_at)
+        {
+            self.seed
+                .node
+                .cleanup()
+                .log_is_short(update.task.clone(), end);
         }
         self.on(Event::Signal(signal), ctx);
     }

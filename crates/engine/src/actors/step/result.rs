@@ -3,70 +3,68 @@
 //! The executor's own result takes precedence over the state and the reason of the update. For
 //! example, only the executor knows whether a process was killed because of the step's timeout.
 
-use meson_broker::messages::{AttemptState, Signal};
-use meson_core::ids::TaskId;
+use meson_broker::messages::AttemptState;
 use meson_core::run::{Failure, FailureCause, FailureClass, Outcome, Reads};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use meson_protocol::logs::LogEnd;
-use meson_protocol::task::TaskResult;
+use meson_protocol::task::{ResultMarks, TaskResult};
 
 /// Replaces the result of an execution before a delete or a restore. Its task has kept the id from the new one.
-pub(super) fn discard_if_foreign(signal: &mut Signal, own: Option<Timestamp>) {
-    if let Signal::Update(update) = signal
-        && let AttemptState::Finished { data } | AttemptState::Failed { data, .. } = &update.state
-        && TaskResult::decode(data).is_ok_and(|it| {
-            it.entered_at
-                .zip(own)
-                .is_some_and(|(found, own)| found != own)
-        })
+/// Otherwise returns the end of the log, if the task has ended before its upload.
+pub(super) fn screen(state: &mut AttemptState, own: Option<Timestamp>) -> Option<LogEnd> {
+    let (AttemptState::Finished { data } | AttemptState::Failed { data, .. }) = state else {
+        return None;
+    };
+    let marks = ResultMarks::decode(data).ok()?;
+    if marks
+        .entered_at
+        .zip(own)
+        .is_some_and(|(found, own)| found != own)
     {
-        update.state = AttemptState::Failed {
+        *state = AttemptState::Failed {
             class: FailureClass::Infrastructure,
             cause: Some(FailureCause::Other),
             message: "a task from before a delete or a restore had its id".to_owned(),
             data: bytes::Bytes::new(),
         };
+        return None;
     }
+    marks.late_log.map(|bytes| LogEnd::Late { bytes })
 }
 
-/// Returns the outcome of a task that finished. `data` is the encoded result of the executor.
-pub(super) fn finished(data: &[u8]) -> Outcome {
+/// Returns the end of a task that finished. `data` is the encoded result of the executor.
+pub(super) fn finished(data: &[u8]) -> (Outcome, Measured) {
     if data.is_empty() {
         // The agent created this update without the executor, so there are no outputs.
-        return succeeded(TaskResult::default());
+        return split(TaskResult::default());
     }
-    match TaskResult::decode(data) {
-        Ok(result) => match result.failure {
-            Some(failure) => Outcome::Failed(tidy(failure)),
-            None => succeeded(result),
-        },
-        Err(error) => Outcome::Failed(Failure::new(
+    split(TaskResult::decode(data).unwrap_or_else(|error| TaskResult {
+        failure: Some(Failure::new(
             FailureClass::Infrastructure,
             format!("cannot read the executor's result: {error}"),
         )),
-    }
+        ..TaskResult::default()
+    }))
 }
 
-/// Returns the outcome of a task that failed. The other arguments apply if `data` contains no
-/// failure.
+/// Returns the end of a task that failed. The other arguments apply if `data` contains no failure.
 pub(super) fn failed(
     class: FailureClass,
     cause: Option<FailureCause>,
     message: &str,
     data: &[u8],
-) -> Outcome {
-    let reported = TaskResult::decode(data)
-        .ok()
-        .and_then(|result| result.failure);
+) -> (Outcome, Measured) {
+    let mut result = TaskResult::decode(data).unwrap_or_default();
     let message = match message {
         "" => "the task failed without a reason",
         _ => message,
     };
-    Outcome::Failed(tidy(reported.unwrap_or_else(|| Failure {
+    result.failure.get_or_insert_with(|| Failure {
         cause,
         ..Failure::new(class, message)
-    })))
+    });
+    split(result)
 }
 
 /// What the executor has found out about a task.
@@ -76,29 +74,20 @@ pub(super) struct Measured {
     pub(super) reads: Option<Box<Reads>>,
 }
 
-pub(super) fn measured(data: &[u8]) -> Measured {
-    let TaskResult { usage, reads, .. } = TaskResult::decode(data).unwrap_or_default();
+fn split(result: TaskResult) -> (Outcome, Measured) {
+    let TaskResult {
+        outputs,
+        failure,
+        usage,
+        reads,
+        ..
+    } = result;
+    let outcome = match failure {
+        Some(failure) => Outcome::Failed(tidy(failure)),
+        None => Outcome::Succeeded { outputs },
+    };
     let usage = usage.is_measured().then_some(usage);
-    Measured { usage, reads }
-}
-
-/// Returns a task that has ended before the upload of its log.
-pub(super) fn late_log(signal: &Signal) -> Option<(TaskId, LogEnd)> {
-    let Signal::Update(update) = signal else {
-        return None;
-    };
-    let (AttemptState::Finished { data } | AttemptState::Failed { data, .. }) = &update.state
-    else {
-        return None;
-    };
-    let bytes = TaskResult::decode(data).ok()?.late_log?;
-    Some((update.task.clone(), LogEnd::Late { bytes }))
-}
-
-fn succeeded(result: TaskResult) -> Outcome {
-    Outcome::Succeeded {
-        outputs: result.outputs,
-    }
+    (outcome, Measured { usage, reads })
 }
 
 /// Removes the colors of a step's text, and anything else that would control a terminal.
@@ -135,23 +124,18 @@ mod tests {
     fn result_from_before_a_delete_does_not_count() {
         for (found, counts) in [(Some(7), true), (None, true), (Some(6), false)] {
             let result = TaskResult {
+                outputs: [("rows".to_owned(), serde_json::json!([1, 2.5]))].into(),
+                reads: Some(Box::new(Reads::unknown())),
+                late_log: Some(3),
                 entered_at: found.map(Timestamp),
                 ..TaskResult::default()
             };
-            let mut signal = Signal::Update(Box::new(meson_broker::messages::Update {
-                task: "w-1.a.1".parse().unwrap(),
-                agent: None,
-                uuid: None,
-                host: None,
-                state: AttemptState::Finished {
-                    data: result.encode().unwrap().into(),
-                },
-            }));
-            discard_if_foreign(&mut signal, Some(Timestamp(7)));
-            assert_eq!(
-                matches!(signal, Signal::Update(it) if matches!(it.state, AttemptState::Finished { .. })),
-                counts
-            );
+            let mut state = AttemptState::Finished {
+                data: result.encode().unwrap().into(),
+            };
+            let log = screen(&mut state, Some(Timestamp(7)));
+            assert_eq!(matches!(state, AttemptState::Finished { .. }), counts);
+            assert_eq!(log, counts.then_some(LogEnd::Late { bytes: 3 }));
         }
     }
 
@@ -174,7 +158,7 @@ mod tests {
         }
         .encode()
         .unwrap();
-        for outcome in [
+        for (outcome, _) in [
             failed(FailureClass::Infrastructure, None, "executor ended", &data),
             finished(&data),
         ] {
@@ -185,7 +169,7 @@ mod tests {
     #[test]
     fn update_decides_without_a_result_of_the_executor() {
         let Outcome::Failed(failure) =
-            failed(FailureClass::Infrastructure, None, "agent lost", b"")
+            failed(FailureClass::Infrastructure, None, "agent lost", b"").0
         else {
             panic!("it failed")
         };
@@ -198,7 +182,7 @@ mod tests {
 
     #[test]
     fn unreadable_result_is_an_infrastructure_failure() {
-        let Outcome::Failed(failure) = finished(&[9, 9, 9]) else {
+        let Outcome::Failed(failure) = finished(&[9, 9, 9]).0 else {
             panic!("unreadable")
         };
         assert_eq!(failure.class, FailureClass::Infrastructure);
@@ -207,7 +191,7 @@ mod tests {
     #[test]
     fn long_messages_are_truncated_between_characters() {
         let long = "é".repeat(Failure::MAX_MESSAGE_BYTES);
-        let Outcome::Failed(failure) = failed(FailureClass::Step, None, &long, b"") else {
+        let Outcome::Failed(failure) = failed(FailureClass::Step, None, &long, b"").0 else {
             panic!("it failed")
         };
         assert!(failure.message.len() <= Failure::MAX_MESSAGE_BYTES);

@@ -102,8 +102,8 @@ impl StepState {
                 }
             }
             AttemptState::Finished { data } => {
-                let measured = result::measured(&data);
-                self.task_ended(rank, result::finished(&data), measured, ack, actions);
+                let (outcome, measured) = result::finished(&data);
+                self.task_ended(rank, outcome, measured, ack, actions);
             }
             AttemptState::Failed {
                 class,
@@ -111,8 +111,7 @@ impl StepState {
                 message,
                 data,
             } => {
-                let measured = result::measured(&data);
-                let outcome = result::failed(class, cause, &message, &data);
+                let (outcome, measured) = result::failed(class, cause, &message, &data);
                 self.task_ended(rank, outcome, measured, ack, actions);
             }
             AttemptState::Returned => {}
@@ -161,7 +160,7 @@ impl StepState {
                         cause,
                         message,
                         data,
-                    } => result::failed(*class, cause.clone(), message, data),
+                    } => result::failed(*class, cause.clone(), message, data).0,
                     _ => infrastructure_failure(
                         "a task of the gang was running before the gang was placed",
                     ),
