@@ -34,8 +34,9 @@ pub(crate) async fn print(client: &Client, args: ExplainArgs, json: bool) -> Res
     let path = format!("{}/steps/{}/explain", run_path(id)?, valid_name(name)?);
     let query = Vec::from_iter(args.iteration.map(|it| ("iteration", it)));
     let explanation: Explanation = client.get(&path, &query).await?;
+    // The explanation of one iteration has its own failure. Those of the others take a scan of the loop.
     let failures = match explanation.iterations {
-        Some(_) if !json => failures::of_step(client, id, name, verbose).await,
+        Some(_) if !json && query.is_empty() => failures::of_step(client, id, name, verbose).await,
         _ => String::new(),
     };
     show::print(json, &explanation, |it| {
