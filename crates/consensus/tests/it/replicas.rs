@@ -349,11 +349,17 @@ async fn transfer_makes_the_selected_voter_the_leader() {
     let dir = TempDir::new().unwrap();
     let (_lan, nodes) = cluster(dir.path(), SnapshotPolicy::default()).await;
     let (first, _) = leader(&nodes, |_| true).await;
+    // The former leader may not know yet that it is deposed, so the test remembers the new one.
+    let mut now = first.clone();
     for target in nodes.keys().copied() {
-        let (now, _) = leader(&nodes, |_| true).await;
         caught_up(&nodes[&target], &now).await;
-        now.shards()[0].transfer(target).await.unwrap_or_default();
-        leader(&nodes, |id| id == target).await;
+        // On a busy machine, the target may answer too late, or an election may come first.
+        let mut retries = 0..100;
+        while let Err(refusal) = now.shards()[0].transfer(target).await {
+            assert!(retries.next().is_some(), "{refusal}");
+            (now, _) = leader(&nodes, |_| true).await;
+        }
+        (now, _) = leader(&nodes, |id| id == target).await;
     }
     let unknown = first.shards()[0].transfer(NodeId::new(9)).await;
     assert!(unknown.is_err(), "{unknown:?}");
